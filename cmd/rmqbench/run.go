@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -236,9 +237,10 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 			Generators  int                     `json:"generators"`
 			Commands    []profiles.FaultCommand `json:"commands,omitempty"`
 			JavaOptions string                  `json:"javaOptions,omitempty"`
+			ClientCode  []string                `json:"clientCode,omitempty"`
 		}{
 			j.Plan.WithoutSecrets(), describeTarget(j).Text, out.Text, j.Resources(), f.fleet.generators,
-			j.Profile.FaultCommands(), javaOptions(j.Profile),
+			j.Profile.FaultCommands(), javaOptions(j.Profile), clientCode(j),
 		})
 	}
 
@@ -247,7 +249,7 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 		lines = append(lines, i18n.Sprintf("Generators: %d (%s)", f.fleet.generators, f.fleet.on))
 	}
 
-	lines = slices.Concat(lines, describeResources(j), describeCommands(j.Profile), j.Warnings)
+	lines = slices.Concat(lines, describeResources(j), describeCommands(j), j.Warnings)
 	if j.Unchecked != nil {
 		lines = append(lines, i18n.MessageOf(j.Unchecked))
 	}
@@ -316,15 +318,33 @@ func describeResources(j *runner.Job) []i18n.Message {
 	return append(j.Resources().Describe(), j.MissingSafeguards()...)
 }
 
-// describeCommands lists what a profile may run besides its nodes. The options of a JVM can load code and run commands.
-func describeCommands(p *profiles.Profile) (lines []i18n.Message) {
+// describeCommands lists what a job may run besides its nodes. The options of a JVM can load code and run commands.
+func describeCommands(j *runner.Job) (lines []i18n.Message) {
+	p := j.Profile
 	for _, c := range p.FaultCommands() {
 		lines = append(lines, i18n.Sprintf("A fault may run this command (%s %s): %s", c.Action, c.Node, c.Command))
 	}
 	if options := javaOptions(p); options != "" {
 		lines = append(lines, i18n.Sprintf("Java nodes run with these options: %s", options))
 	}
+
+	code := clientCode(j)
+	for _, source := range code {
+		lines = append(lines, i18n.Sprintf("The driver runs the code in %s", i18n.Printable(source)))
+	}
+	if len(code) > 0 {
+		lines = append(lines, i18n.Sprintf("Only a real run checks the client and its settings, because that executes its code."))
+	}
 	return lines
+}
+
+// clientCode lists the jars that a job's driver executes. Those of pods are in their image, so only
+// the class path is known here.
+func clientCode(j *runner.Job) []string {
+	if len(j.ClientCode) > 0 {
+		return j.ClientCode
+	}
+	return filepath.SplitList(j.Profile.Client["jars"])
 }
 
 func javaOptions(p *profiles.Profile) string {
@@ -333,5 +353,5 @@ func javaOptions(p *profiles.Profile) string {
 
 // describeEffects lists, for a dry run, what a job touches, the files that it reads and the commands that it may run.
 func describeEffects(j *runner.Job) []i18n.Message {
-	return slices.Concat(describeResources(j), j.Plan.DescribeFiles(), describeCommands(j.Profile), j.Warnings)
+	return slices.Concat(describeResources(j), j.Plan.DescribeFiles(), describeCommands(j), j.Warnings)
 }

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"archive/zip"
+	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -65,6 +68,60 @@ func TestDryRunListsFilesAndCommands(t *testing.T) {
 	expectOutput(t, search+dryRun, exitOK, body, profile, "./halt b", "./boot b")
 
 	expectOutput(t, "run smoke --dry-run --namesrv n:1 --set pods.selector=app=mq", exitOK, "kubectl delete pods --selector=app=mq")
+}
+
+// trapPrograms replaces the JDK and the other tools by scripts that fail, and that create the file
+// "executed" in the working directory. They allow only `java -version`.
+func trapPrograms(t *testing.T) {
+	t.Helper()
+
+	dir := t.TempDir()
+	t.Chdir(dir)
+	t.Setenv("JAVA_HOME", "")
+	for _, name := range []string{"PATH", "HOME", "XDG_CACHE_HOME"} {
+		t.Setenv(name, dir)
+	}
+
+	script := "#!/bin/sh\n[ \"$*\" = -version ] && exit\necho $0 >>" + dir + "/executed\nexit 1\n"
+	for _, program := range []string{"java", "javac", "mvn", "kubectl", "hook"} {
+		if err := os.WriteFile(program, []byte(script), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestChecksExecuteNothing(t *testing.T) {
+	trapPrograms(t)
+
+	var content bytes.Buffer
+	jar := filepath.Join(t.TempDir(), "theirs.jar")
+	archive := zip.NewWriter(&content)
+	_, err := archive.Create("org/apache/rocketmq/client/producer/DefaultMQProducer.class")
+	if err := errors.Join(err, archive.Close(), os.WriteFile(jar, content.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+
+	lib := filepath.Dir(jar)
+	profile := writeYAML(t, externalHead+"client: {jars: "+lib+", retryTimesWhenSendFailed: 1}\n"+
+		"nodes: [{name: b, role: broker, address: 'b:1', kill: hook, start: hook}]")
+	input := " smoke --driver client-java --profile " + profile
+
+	expectOutput(t, "validate"+input, exitOK)
+	for _, command := range []string{"run", "run --json", "compare --aa", "capacity --max-rate 100/s"} {
+		expectOutput(t, command+" --dry-run"+input, exitOK, jar)
+	}
+	expectOutput(t, "run --dry-run --on kubernetes --image i"+input, exitOK, lib)
+	expectOutput(t, "run --dry-run smoke --driver client-java --set client.version=5.1.0", exitOK,
+		"org.apache.rocketmq:rocketmq-client:5.1.0")
+	if programs, err := os.ReadFile("executed"); !os.IsNotExist(err) {
+		t.Fatalf("executed: %s (%v)", programs, err)
+	}
+
+	// A real run rejects the client before it has a directory, and so before it starts a node.
+	expectOutput(t, "run smoke --out out --driver client-java --set client.jars="+lib, exitUsage, "javac")
+	if _, err := os.Stat("out"); !os.IsNotExist(err) || !isFile("executed") {
+		t.Errorf("the run has begun, or the trap does not work (%v)", err)
+	}
 }
 
 func TestFilesDoNotReplaceBuiltInNames(t *testing.T) {

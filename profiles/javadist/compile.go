@@ -137,8 +137,12 @@ func (d *Distribution) compilationKey(jars []string, files []sourceFile) (string
 
 func (d *Distribution) runCompiler(ctx context.Context, jars []string, files []sourceFile, work, classes string) error {
 	classpath := strings.Join(jars, string(filepath.ListSeparator))
-	// An application's jars may have annotation processors, which must not run here.
-	args := []string{"-proc:none", "-nowarn", "-encoding", "UTF-8", "-sourcepath", work, "-cp", classpath, "-d", classes}
+	// An application's jars may have annotation processors and compiler plugins, which must not run
+	// here. Without a processor path, javac loads plugins from the class path despite -proc:none.
+	args := []string{
+		"-proc:none", "-processorpath", work, "-nowarn", "-encoding", "UTF-8",
+		"-sourcepath", work, "-cp", classpath, "-d", classes,
+	}
 
 	err := os.Mkdir(classes, 0o755)
 	for _, file := range files {

@@ -28,6 +28,10 @@ type Spec struct {
 	// Describe returns what the driver supports over Options.Protocol, or an error about Options.Client. It does no I/O,
 	// and gets no addresses.
 	Describe func(Options) (Capabilities, error)
+	// Inspect replaces Install in a dry run. It returns the client's name and version, and the files
+	// or packages whose code a run would execute. It may read these, but must not execute, load or
+	// compile against them. It is optional.
+	Inspect func(ctx context.Context, o Options) (client string, code []string, err error)
 	// Install fetches and builds what the client needs on this machine, and checks Options.Client against it. It tells notice
 	// of a download, and returns the client's name and version. It gets no addresses. It is optional.
 	Install func(ctx context.Context, o Options, notice func(Text)) (client string, err error)

@@ -33,6 +33,9 @@ type Job struct {
 	Warnings []Message // what the run omits or cannot show on this machine or target
 	// Unchecked is set if the settings of Java nodes were not validated, because the jars are missing.
 	Unchecked error
+	// ClientCode lists the jars or Maven artifacts that the driver would execute on this machine.
+	// It is set only with Options.DryRun.
+	ClientCode []string
 
 	workload results.Workload // identifies Plan in the record
 	brokers  overrides.Brokers
@@ -48,6 +51,9 @@ type Job struct {
 // Prepare loads the workload and the profile, and checks that the workload, the profile and the driver are compatible. It
 // starts nothing, but may connect to an external target to learn its protocol. Errors in the input wrap ErrUsage; errors in
 // the workload file also wrap *language.Errors.
+//
+// Prepare also installs the driver's client, and may execute it to check its settings. With
+// o.DryRun, it executes nothing that a file or a setting supplies.
 func Prepare(ctx context.Context, o Options) (*Job, error) {
 	j := &Job{Options: o}
 	if err := j.prepare(ctx); err != nil {
@@ -56,7 +62,20 @@ func Prepare(ctx context.Context, o Options) (*Job, error) {
 	return j, nil
 }
 
+// prepare has two stages, so that no step has to ask whether it may execute its input.
 func (j *Job) prepare(ctx context.Context) error {
+	if err := j.checkInput(ctx); err != nil {
+		return err
+	}
+	if j.Options.DryRun {
+		return j.inspectClient(ctx)
+	}
+	return j.makeRunnable(ctx)
+}
+
+// checkInput treats files and settings only as data, because the user may not trust them yet. A step
+// that executes anything that they supply belongs in makeRunnable.
+func (j *Job) checkInput(ctx context.Context) error {
 	if err := j.checkOptions(); err != nil {
 		return err
 	}
@@ -89,18 +108,40 @@ func (j *Job) prepare(ctx context.Context) error {
 	}
 	j.Warnings = append(j.Warnings, settingWarnings...)
 
-	if err := j.installClient(ctx); err != nil {
-		return err
-	}
-
 	// The plan is final now, because compat.Check has removed the faults that this machine does not support.
 	j.workload = load.Workload(j.Plan, j.recordedSettings())
 	if err := j.Options.Generators.addJob(j.fleetJob(j.Plan)); err != nil {
 		return err
 	}
 
-	j.operator, err = j.newOperator(ctx)
-	return usage.Wrap(err)
+	j.operator = &profiles.LocalOperator{Profile: j.Profile}
+	if j.deletesPods() && j.Options.PodFaults == nil {
+		return usage.Wrap(profiles.ErrPodFaultsNotAllowed)
+	}
+	return nil
+}
+
+// inspectClient finds out what installClient would execute.
+func (j *Job) inspectClient(ctx context.Context) (err error) {
+	if j.driver.Inspect == nil || j.Options.isRemote() {
+		return nil
+	}
+
+	options := drivers.Options(j.Profile, j.access.Load, nil, nil)
+	j.client, j.ClientCode, err = j.driver.Inspect(ctx, options)
+	return err
+}
+
+// makeRunnable does the checks that execute the input. It fails if the client cannot be used, or if
+// the user lacks the permissions for the job's pod faults.
+func (j *Job) makeRunnable(ctx context.Context) error {
+	if err := j.installClient(ctx); err != nil || !j.deletesPods() {
+		return err
+	}
+
+	pods := j.Options.PodFaults
+	client := kubectl.Client{Context: pods.Context, Namespace: pods.Namespace}
+	return usage.Wrap(j.operator.(*profiles.LocalOperator).AllowPodFaults(ctx, client))
 }
 
 // checkOptions fills in the defaults, and checks the options that need no file to be read.
@@ -183,19 +224,8 @@ func (j *Job) recordedSettings() Settings {
 	return slices.DeleteFunc(j.Options.Set.Redacted(), func(s Setting) bool { return s.Is(setting.Profile, "maxDisk") })
 }
 
-// newOperator returns the operator that carries out the faults of an external target. It fails if the job's faults
-// delete pods, and the user has not allowed pod faults or lacks the permissions.
-func (j *Job) newOperator(ctx context.Context) (*profiles.LocalOperator, error) {
-	operator := &profiles.LocalOperator{Profile: j.Profile}
-	switch pods := j.Options.PodFaults; {
-	case !j.Profile.HasPods() || len(j.Plan.Faults()) == 0:
-	case pods == nil:
-		return nil, profiles.ErrPodFaultsNotAllowed
-	case !j.Options.DryRun:
-		return operator, operator.AllowPodFaults(ctx, kubectl.Client{Context: pods.Context, Namespace: pods.Namespace})
-	}
-	return operator, nil
-}
+// deletesPods reports whether the job's faults delete pods.
+func (j *Job) deletesPods() bool { return j.Profile.HasPods() && len(j.Plan.Faults()) > 0 }
 
 // WithOut returns a copy of the job that writes to dir.
 func (j *Job) WithOut(dir string) *Job {

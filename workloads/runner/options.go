@@ -27,7 +27,7 @@ type Options struct {
 	Generators Generators
 
 	Out         string // directory of the run; by default a new directory below results.DefaultRoot
-	DryRun      bool   // the job will not be run, so Prepare does not connect to the target
+	DryRun      bool   // the job will not be run, so Prepare neither connects to the target nor executes the client
 	Pprof       bool   // save CPU and heap profiles of the Go nodes and the generators in results.PprofDir
 	Calibration string // file with the limits of this machine, from package calibrate; optional
 

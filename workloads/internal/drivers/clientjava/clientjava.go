@@ -43,6 +43,7 @@ var Spec = driver.Spec{
 	Protocols:  []driver.Protocol{driver.Remoting, driver.GRPC},
 	ClientKeys: suggestedKeys,
 	Describe:   describe,
+	Inspect:    inspect,
 	Install:    installAndCheck,
 	New:        New,
 }

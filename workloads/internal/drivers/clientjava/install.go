@@ -59,6 +59,9 @@ var (
 
 func (l *library) isGRPC() bool { return l == &grpcLibrary }
 
+// nameOf returns the name of a client in the results. version may be "".
+func (l *library) nameOf(version string) string { return strings.TrimSpace(l.artifact + " " + version) }
+
 // product returns what Maven has to fetch for a version.
 func (l *library) product(version string) javadist.Product {
 	artifacts := []string{"org.apache.rocketmq:" + l.artifact + ":" + version}
@@ -74,6 +77,27 @@ type installation struct {
 	name      string // such as "rocketmq-client 5.3.3"
 	java      *javadist.Distribution
 	classpath string
+}
+
+// inspect implements driver.Spec.Inspect. It reads the jars only as archives. A client that comes
+// from Maven is not fetched, and is listed by its coordinates.
+func inspect(ctx context.Context, o driver.Options) (client string, code []string, err error) {
+	c, err := parseConfig(o)
+	if err != nil {
+		return "", nil, err
+	}
+	if _, err := findJDK(ctx); err != nil { // the environment chooses the JDK, and no file can
+		return "", nil, err
+	}
+
+	classpath := c.localClasspath()
+	if classpath == "" {
+		product := c.product()
+		return c.library.nameOf(product.Version), product.Artifacts, nil
+	}
+
+	jars, version, err := listJars(classpath, c.library)
+	return c.library.nameOf(version), jars, err
 }
 
 // installAndCheck implements driver.Spec.Install. It starts a JVM for a moment, because only the client's classes can tell
@@ -98,9 +122,9 @@ func installAndCheck(ctx context.Context, o driver.Options, note func(i18n.Messa
 
 // install finds a JDK and the client's jars, and compiles the adapter. Whatever is missing is added to the user's cache.
 func install(ctx context.Context, c config, note func(i18n.Message)) (installation, error) {
-	java, err := javadist.FindJDK(ctx, minJava)
+	java, err := findJDK(ctx)
 	if err != nil {
-		return installation{}, i18n.Errorf("the driver %s: %w, or use --driver client-go, which needs only Go", Name, err)
+		return installation{}, err
 	}
 
 	classpath, err := findClasspath(ctx, c, note)
@@ -112,7 +136,7 @@ func install(ctx context.Context, c config, note func(i18n.Message)) (installati
 		return installation{}, err
 	}
 
-	installed := installation{library: c.library, name: strings.TrimSpace(c.library.artifact + " " + version), java: java}
+	installed := installation{library: c.library, name: c.library.nameOf(version), java: java}
 	classes, err := java.Compile(ctx, jars, adapterSources, "adapter/common/*.java", c.library.sources)
 	if errors.Is(err, javadist.ErrNotCompiled) {
 		return installed, target.UsageError(i18n.Errorf("the driver %s cannot use %s from %s: it needs version %s or newer, "+
@@ -123,18 +147,39 @@ func install(ctx context.Context, c config, note func(i18n.Message)) (installati
 	return installed, err
 }
 
-// findClasspath returns where the client's jars are, as a list of jars and directories of jars.
-func findClasspath(ctx context.Context, c config, note func(i18n.Message)) (string, error) {
+func findJDK(ctx context.Context) (*javadist.Distribution, error) {
+	java, err := javadist.FindJDK(ctx, minJava)
+	if err != nil {
+		return nil, i18n.Errorf("the driver %s: %w, or use --driver client-go, which needs only Go", Name, err)
+	}
+	return java, nil
+}
+
+// localClasspath returns where the user has put the client's jars, or "" if they come from Maven.
+func (c *config) localClasspath() string {
 	if c.jars != "" {
-		return c.jars, nil
+		return c.jars
 	}
 
 	// As for Java nodes, a binary distribution makes Maven unnecessary. It has only the remoting client.
 	if home := os.Getenv("ROCKETMQ_HOME"); home != "" && c.version == "" && !c.library.isGRPC() {
-		return filepath.Join(home, "lib"), nil
+		return filepath.Join(home, "lib")
+	}
+	return ""
+}
+
+// product returns what Maven has to fetch if there is no localClasspath.
+func (c *config) product() javadist.Product {
+	return c.library.product(cmp.Or(c.version, c.library.defaultVersion))
+}
+
+// findClasspath returns where the client's jars are, as a list of jars and directories of jars.
+func findClasspath(ctx context.Context, c config, note func(i18n.Message)) (string, error) {
+	if classpath := c.localClasspath(); classpath != "" {
+		return classpath, nil
 	}
 
-	fetched, err := c.library.product(cmp.Or(c.version, c.library.defaultVersion)).Fetch(ctx, note)
+	fetched, err := c.product().Fetch(ctx, note)
 	if err != nil {
 		return "", i18n.Errorf("%w\n    --set client.jars=DIRECTORY uses the jars of an application instead", err)
 	}
