@@ -20,7 +20,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	}
 
 	if rec.Recovered {
-		section.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not "+
+		section.Caveats = []string{l.Sprintf("The run did not finish. Its ledger was last saved at %s. Messages that had not "+
 			"been received by then may have been in flight, and do not count as lost.",
 			rec.LedgerAsOf.UTC().Format("15:04:05 UTC"))}
 	}

@@ -163,7 +163,7 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 		return doc.Headline{
 			Label: label,
 			Value: unknown,
-			Note:  l.Sprintf("the ledger was last saved some time before the generator was killed"),
+			Note:  l.Sprintf("the ledger was last saved some time before the run ended"),
 		}
 	case len(sum.Groups) > 0 && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { return g.Expected >= 0 }):
 		return doc.Headline{

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/term"
 
 	"rmqbench/cmd/internal/terminal"
+	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/spool"
 	"rmqbench/internal/tty"
@@ -83,6 +84,7 @@ type state struct {
 
 	stop    *interrupts     // set by main
 	display *spool.Queue    // of notes and live views; set by main
+	bugs    *bug.Recorder   // decides the exit code, whatever the verdict is; set by main
 	summary string          // printed last, after any error
 	noColor bool            // --no-color
 	verbose bool            // --verbose
@@ -102,6 +104,7 @@ func (s *state) main(ctx context.Context) int {
 	s.stderr = terminal.NewWriter(s.stderr)
 	s.stop = s.newInterrupts(ctx)
 	defer s.stop.release()
+	s.bugs = new(bug.Recorder)
 	s.runs = new(runner.History)
 	s.display = spool.New(maxDisplayUpdates)
 	defer s.display.Flush()
@@ -114,8 +117,18 @@ func (s *state) main(ctx context.Context) int {
 	root.SetArgs(s.args)
 	addExitCodes(root)
 
-	err := root.ExecuteContext(ctx)
+	// Commands stop their nodes and generators in deferred calls, which also run after a panic.
+	err := bug.Catch(func() error { return root.ExecuteContext(ctx) })
 	s.display.Flush() // a full queue would skip the closing message
+
+	s.bugs.Record(err)
+	s.bugs.Record(s.display.Err())
+	if panicked := s.bugs.Err(); panicked != nil {
+		if !errors.Is(err, panicked) {
+			err = errors.Join(panicked, err)
+		}
+		err = failureError(err)
+	}
 	return s.printOutcome(asExitError(err))
 }
 

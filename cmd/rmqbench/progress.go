@@ -47,11 +47,12 @@ func (p *runPrinter) RunEnded(r runner.Result) {
 		p.view.done()
 	}
 
+	p.s.bugs.Record(r.Err)
 	p.last = r.Err
 	if rec := r.Record; rec != nil {
 		p.ended = append(p.ended, &results.Record{Dir: rec.Dir, Run: rec.Run, Recovered: rec.Recovered})
 		if !r.Kept || !isFile(filepath.Join(rec.Dir, results.ReportFile)) { // the generator may have been killed before the report
-			p.s.saveReport(rec)
+			p.s.bugs.Catch(func() { p.s.saveReport(rec) }) // a series can go on without the page
 		}
 		p.last = worseOutcome(errors.Join(r.Err, p.printResult(rec, r.Kept)), verdictError(&rec.Run))
 	}

@@ -67,6 +67,10 @@ func (s *state) reportRun(arg string, more percentiles, asJSON, asMarkdown, wall
 		return usageError(err)
 	}
 
+	for _, problem := range rec.Problems { // a recovered run is diagnosed when it is read
+		s.bugs.Record(problem.Err())
+	}
+
 	rec.AddPercentiles(more...)
 	var unsaved error
 	var zone *time.Location
@@ -74,7 +78,8 @@ func (s *state) reportRun(arg string, more percentiles, asJSON, asMarkdown, wall
 		zone = time.Local
 	}
 	if rec.Archive == "" { // an archive is read-only and contains its report
-		_, unsaved = report.Save(rec, s.language(), zone) // the text is printed even if this fails
+		// The text is printed even if this fails.
+		s.bugs.Catch(func() { _, unsaved = report.Save(rec, s.language(), zone) })
 	}
 
 	switch {

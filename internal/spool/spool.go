@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
 )
 
@@ -18,8 +19,11 @@ func DescribeSkipped(n int) i18n.Message {
 
 // Queue runs jobs one at a time, in order, on a goroutine that exists only while there are jobs. Only Flush waits for a
 // job. A Queue is safe for concurrent use. A nil Queue runs each job at once, in the caller.
+//
+// A job that panics ends neither the process nor the queue, so the owner must check Err.
 type Queue struct {
 	limit int
+	bugs  bug.Recorder
 
 	mu      sync.Mutex
 	waiting []entry
@@ -79,6 +83,14 @@ func (q *Queue) Flush() {
 	<-done
 }
 
+// Err returns the first panic of a job so far, as an error that wraps bug.Err, or nil.
+func (q *Queue) Err() error {
+	if q == nil {
+		return nil
+	}
+	return q.bugs.Err()
+}
+
 // enqueue requires q.mu.
 func (q *Queue) enqueue(e entry) {
 	q.waiting = append(q.waiting, e)
@@ -91,9 +103,9 @@ func (q *Queue) enqueue(e entry) {
 func (q *Queue) run() {
 	for e, ok := q.dequeue(); ok; e, ok = q.dequeue() {
 		if e.skipped > 0 {
-			e.reportSkip(e.skipped)
+			q.bugs.Catch(func() { e.reportSkip(e.skipped) })
 		} else {
-			e.job()
+			q.bugs.Catch(e.job)
 		}
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/setting"
 	"rmqbench/results"
@@ -334,6 +335,8 @@ func (s *Search) execute(ctx context.Context, job *runner.Job) (*results.Record,
 	}
 
 	switch {
+	case errors.Is(problem, bug.Err): // the run may have reached its end without being judged
+		return nil, nil, problem
 	case rec != nil && hasReachedEnd(&rec.Run):
 		return rec, observer, nil
 	case ctx.Err() != nil:

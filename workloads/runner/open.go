@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"rmqbench/internal/bug"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/diagnosis"
 	"rmqbench/workloads/internal/ledger"
@@ -22,11 +23,23 @@ func RecoverLedger(rec *results.Record) { ledger.Recover(rec) }
 func Diagnose(rec *results.Record) results.Diagnosis { return diagnosis.Of(rec) }
 
 func withLedger(rec *results.Record, err error) (*results.Record, error) {
-	if err == nil {
-		ledger.Recover(rec)
+	if err != nil || !rec.Recovered {
+		return rec, err
 	}
-	if err == nil && rec.Recovered {
-		rec.Run.Diagnosis = diagnosis.Of(rec)
+
+	ledger.Recover(rec)
+	if rec.Run.Diagnosis, err = tryDiagnose(rec); err != nil { // the run must stay readable
+		rec.AddProblem("diagnosis.failed", "The diagnosis is missing: %v", err)
 	}
-	return rec, err
+	return rec, nil
+}
+
+// diagnose is a variable so that a test can plant a defect.
+var diagnose = diagnosis.Of
+
+// tryDiagnose is Diagnose, but returns a panic as an error.
+func tryDiagnose(rec *results.Record) (found results.Diagnosis, err error) {
+	var bugs bug.Recorder
+	bugs.Catch(func() { found = diagnose(rec) })
+	return found, bugs.Err()
 }

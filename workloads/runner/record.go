@@ -4,17 +4,18 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
 
+	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/spool"
 	"rmqbench/results"
 	"rmqbench/workloads/calibrate"
-	"rmqbench/workloads/internal/diagnosis"
 	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/session"
@@ -65,21 +66,61 @@ func (r *run) plannedRecord() *results.Run {
 }
 
 // conclude has the judge give the verdict. problem is what has gone wrong around the measurement, or nil.
-func (r *run) conclude(problem error) {
-	switch {
-	case r.measurement != nil:
+// It returns problem, together with the bug if the judge has panicked.
+func (r *run) conclude(problem error) error {
+	if r.measurement == nil {
 		if problem != nil {
-			r.measurement.Failures = append(r.measurement.Failures, i18n.MessageOf(problem))
+			judge.Unfinished(r.record, reasonOf(problem))
 		}
-		r.measurement.Conclude()
-	case problem != nil:
-		judge.Unfinished(r.record, i18n.MessageOf(problem))
+		return problem
 	}
+
+	if problem != nil {
+		r.measurement.Failures = append(r.measurement.Failures, reasonOf(problem))
+	}
+
+	var bugs bug.Recorder
+	bugs.Catch(r.measurement.Conclude)
+	if bugs.Err() == nil {
+		return problem
+	}
+
+	// The judge begins with a valid run and no thresholds, so half of its work could read as PASS.
+	r.measurement = nil
+	r.record.Thresholds = nil
+	r.record.Verdict = results.Verdict{}
+	return r.conclude(errors.Join(problem, bugs.Err()))
+}
+
+// reasonOf returns a problem as a reason in the verdict, which has no room for a stack trace.
+func reasonOf(problem error) Message {
+	if errors.Is(problem, bug.Err) {
+		return i18n.Coded("run.bug", "a bug in rmqbench kept the run from being judged; "+
+			"the results up to then are kept, and %s has the stack trace", results.LogFile)
+	}
+	return i18n.MessageOf(problem)
+}
+
+// logBug appends a problem with its stack trace to the run's log, which has been closed.
+func (r *run) logBug(problem error) error {
+	file, err := os.OpenFile(filepath.Join(r.dir, results.LogFile), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(file, problem)
+	return errors.Join(err, file.Close())
 }
 
 // finish saves the result and reads it back. A result that cannot be saved is still returned.
 func (r *run) finish(problem error) (*results.Record, error) {
-	r.record.Diagnosis = diagnosis.Of(&results.Record{Dir: r.dir, Run: *r.record})
+	var err error
+	if r.record.Diagnosis, err = tryDiagnose(&results.Record{Dir: r.dir, Run: *r.record}); err != nil {
+		problem = errors.Join(problem, err)
+	}
+	if errors.Is(problem, bug.Err) {
+		problem = errors.Join(problem, r.logBug(problem))
+	}
+
 	unsaved := errors.Join(r.writer.Save(r.record), r.writer.Close())
 	if unsaved != nil {
 		problem = errors.Join(problem,
@@ -100,7 +141,9 @@ func (r *run) finish(problem error) (*results.Record, error) {
 		if err != nil {
 			saved = &results.Record{Dir: r.dir}
 		}
-		r.conclude(unsaved)
+		if err := r.conclude(unsaved); errors.Is(err, bug.Err) {
+			problem = errors.Join(problem, err)
+		}
 		saved.Run = results.WithoutSecrets(*r.record)
 		saved.Recovered = false
 	case err != nil:
@@ -119,7 +162,7 @@ type runLog struct {
 	writer io.Writer // behind Logger; generators append their lines to it
 }
 
-// withLog calls measure while r.log is open.
+// withLog calls measure while r.log is open. It returns a panic of measure as an error.
 func (r *run) withLog(ctx context.Context, measure func(context.Context) error) error {
 	file, err := os.Create(filepath.Join(r.dir, results.LogFile))
 	if err != nil {
@@ -129,12 +172,16 @@ func (r *run) withLog(ctx context.Context, measure func(context.Context) error) 
 
 	// Clients log their errors, and must not wait for the disk.
 	lines := spool.New(maxLogLines)
-	defer lines.Flush()
 
 	direct := slog.New(slog.NewTextHandler(file, nil))
 	reportSkip := func(n int) { direct.Warn("lines of the log were dropped", "count", n) }
 	writer := spool.Writer{Queue: lines, To: file, ReportSkip: reportSkip}
 	r.log = &runLog{Logger: slog.New(slog.NewTextHandler(writer, nil)), writer: writer}
 
-	return measure(ctx)
+	problem := bug.Catch(func() error { return measure(ctx) })
+	lines.Flush()
+	if err := lines.Err(); err != nil {
+		return errors.Join(problem, err)
+	}
+	return problem
 }

@@ -117,7 +117,9 @@ func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener n
 		}
 
 		job.operator = caller.Operator
-		return newRun(job, caller.Observer).executeForRemote(ctx, request)
+		r := newRun(job, caller.Observer)
+		err = r.executeForRemote(ctx, request)
+		return errors.Join(err, r.observer.calls.Err())
 	}
 
 	return fleet.ServeCoordinator(ctx, stream, fleet.CoordinatorConfig{
@@ -166,8 +168,8 @@ func (r *run) executeForRemote(ctx context.Context, request fleet.Request) error
 		problem = usage.Wrap(problem)
 	}
 
-	r.conclude(nil) // the Remote adds the problem to the verdict, once it has explained it
-	return errors.Join(problem, r.writer.Save(r.record), r.writer.Close())
+	judgeErr := r.conclude(nil) // the Remote adds the problem to the verdict, once it has explained it
+	return errors.Join(problem, judgeErr, r.writer.Save(r.record), r.writer.Close())
 }
 
 // explainImage rewords an error of installClient for a pod, in which the user can install nothing.

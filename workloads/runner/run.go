@@ -2,11 +2,13 @@ package runner
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
 
+	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/drivers"
@@ -22,7 +24,8 @@ import (
 // ends the load early and marks the run incomplete.
 //
 // The record is nil if nothing was measured. Otherwise the record is returned even with an error, for example if the
-// result could not be saved or the target could not be stopped.
+// result could not be saved or the target could not be stopped. A panic in the analysis or in
+// the observer is such an error too, and has the stack trace in its text.
 func (j *Job) Run(ctx context.Context, observer Observer) (*results.Record, error) {
 	return j.runOn(ctx, nil, observer)
 }
@@ -44,6 +47,9 @@ func (j *Job) runOn(ctx context.Context, shared *session.Shared, observer Observ
 	r := newRun(j, observer)
 	r.shared = shared
 	record, err := r.execute(ctx)
+	if panicked := r.observer.calls.Err(); panicked != nil {
+		err = errors.Join(err, panicked)
+	}
 	return record, j.Options.Console.reword(err)
 }
 
@@ -54,6 +60,9 @@ type run struct {
 	shared   *session.Shared // keeps the nodes up for other workloads; nil if they end with the run
 	suffix   string          // random; distinguishes runs that start in the same second
 
+	// engine is load.Measure, unless a test plants a defect.
+	engine func(context.Context, load.Config) (*judge.Measurement, error)
+
 	dir         string
 	record      *results.Run // begun by Job.Describe, and completed by the session, the engine and the judge
 	writer      *results.Writer
@@ -62,7 +71,12 @@ type run struct {
 }
 
 func newRun(j *Job, observer Observer) *run {
-	return &run{job: j, observer: newSpooledObserver(observer), suffix: fmt.Sprintf("%06x", rand.N(1<<24))}
+	return &run{
+		job:      j,
+		observer: newSpooledObserver(observer),
+		suffix:   fmt.Sprintf("%06x", rand.N(1<<24)),
+		engine:   load.Measure,
+	}
 }
 
 // execute makes the run, from its directory to its verdict.
@@ -82,8 +96,7 @@ func (r *run) execute(ctx context.Context) (*results.Record, error) {
 	if r.job.Options.Pprof && len(r.record.Phases) > 0 {
 		r.observer.Note(profiling.Describe(r.dir))
 	}
-	r.conclude(problem)
-	return r.finish(problem)
+	return r.finish(r.conclude(problem))
 }
 
 // measure opens the target, drives the load and closes the target. It fills in r.record as far as it gets.
@@ -152,7 +165,16 @@ func (r *run) measureLoad(ctx context.Context, target *session.Session, clients 
 
 	r.observer.LoadStarting(r.record)
 	r.reportBrokers(ctx, target)
-	if r.measurement, err = r.generate(ctx, target, l); err != nil {
+
+	planned := r.plannedRecord()
+	r.measurement, err = r.generate(ctx, target, l)
+	if errors.Is(err, bug.Err) {
+		// The summary may be half written. Without one, readers recover the results from the
+		// timeline and the ledger's file, as they do for a killed run.
+		*r.record = *planned
+		return err
+	}
+	if err != nil {
 		return target.ExplainLoadError(err)
 	}
 
@@ -195,7 +217,7 @@ func (r *run) generate(ctx context.Context, target *session.Session, l session.L
 		}
 	}
 
-	return load.Measure(ctx, cfg)
+	return r.engine(ctx, cfg)
 }
 
 func (r *run) endGenerators(generators *fleet.Fleet) {

@@ -8,12 +8,12 @@ import (
 	"math"
 	"slices"
 	"sort"
-	"sync"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"gonum.org/v1/plot/plotter"
 
+	"rmqbench/internal/bug"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
@@ -127,7 +127,7 @@ func (r *Reader) Read(l locale.Language, rec *results.Record, from, to float64) 
 
 	// The log of whole phases has the totals that the summary was made from, and saves reading the service times.
 	summed := !g.Zoomed && slices.Contains(rec.Logs(), results.LogPhases)
-	var readers sync.WaitGroup
+	var readers bug.Group
 	for i, name := range logs {
 		if !summed || name != results.LogSendService {
 			readers.Go(func() { r.logs[i].readNewLines(g, name, edges) })

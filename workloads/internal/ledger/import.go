@@ -3,10 +3,10 @@ package ledger
 import (
 	"math"
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
 )
 
@@ -207,7 +207,7 @@ func (im *importer) runWorkers() {
 		return
 	}
 
-	var running sync.WaitGroup
+	var running bug.Group
 	for i := range workers {
 		running.Go(im.workers[i].importStripes)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
@@ -49,6 +50,7 @@ type collector struct {
 
 	quit    chan struct{}
 	running sync.WaitGroup
+	bugs    bug.Recorder // see view
 
 	mu                       lock // held during a round; guards the fields below
 	accounting               *accounting.Aggregator
@@ -109,19 +111,35 @@ func (c *collector) close() {
 	c.out.disk.Flush()
 }
 
-// view calls f between two rounds.
+// view calls f between two rounds. It is the way to the accounting and the judge during the load.
+//
+// If f panics, view stops the run. It calls no function from then on, because the accounting may be
+// inconsistent. The run still closes its clients and cleans up, and then returns the bug.
 func (c *collector) view(f func(*accounting.Aggregator)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f(c.accounting)
+
+	if !c.hasPanicked() {
+		c.stopOnPanic(func() { f(c.accounting) })
+	}
 }
+
+// stopOnPanic calls f. If that panics, it records the bug and stops the run.
+func (c *collector) stopOnPanic(f func()) {
+	c.bugs.Catch(f)
+	if c.hasPanicked() {
+		c.end.fail(i18n.MessageOf(bug.Err))
+	}
+}
+
+func (c *collector) hasPanicked() bool { return c.bugs.Err() != nil }
 
 // recordAfterRound runs a round and then calls f, so that an event is recorded after all observations that preceded the event.
 func (c *collector) recordAfterRound(f func(*accounting.Aggregator)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.runRound(observation.Request{})
-	f(c.accounting)
+	c.view(func(a *accounting.Aggregator) {
+		c.runRound(observation.Request{})
+		f(a)
+	})
 }
 
 // runRound adds a report of each generator to the accounting, and returns the time of the run. The caller holds c.mu.
@@ -234,17 +252,28 @@ func (c *collector) awaitJournals() {
 
 // awaitFinalReports waits until each generator, which must have been stopped, has reported everything or has died.
 func (c *collector) awaitFinalReports() {
-	c.roundsUntil(func() bool {
+	haveEnded := func() bool {
 		return !slices.ContainsFunc(c.generators, func(g *link) bool { return !g.final && !g.dead })
-	})
+	}
+	c.roundsUntil(haveEnded)
+
+	// After a panic there are no more rounds, and reports are of no use. The clients must still be
+	// closed before the clean-up, or they could create their groups again.
+	logLoss := func(g *link, err error) { c.log.Warn("generator lost", "generator", g.index, "error", err) }
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for !haveEnded() {
+		c.generators.fetchReports(observation.Request{}, logLoss)
+		time.Sleep(shortRound)
+	}
 }
 
-// roundsUntil runs rounds until a condition holds, which is evaluated under c.mu.
+// roundsUntil runs rounds until a condition holds, which is evaluated under c.mu, or until a panic.
 func (c *collector) roundsUntil(condition func() bool) {
 	for {
 		var holds bool
 		c.recordAfterRound(func(*accounting.Aggregator) { holds = condition() })
-		if holds {
+		if holds || c.hasPanicked() {
 			return
 		}
 		time.Sleep(shortRound)
@@ -259,7 +288,7 @@ func (c *collector) runIntervals(length time.Duration) {
 	c.view(func(*accounting.Aggregator) { c.runRound(observation.Request{EndsInterval: true}) })
 
 	var intervalStart time.Duration
-	for {
+	for !c.hasPanicked() {
 		intervalEnd := intervalStart.Truncate(length) + length
 		var wakeup time.Duration
 		c.view(func(a *accounting.Aggregator) { wakeup = a.NextWindowEnd(intervalEnd) })
@@ -273,7 +302,13 @@ func (c *collector) runIntervals(length time.Duration) {
 			continue
 		}
 
-		snapshot, ended := c.endInterval(isLast)
+		var snapshot results.Snapshot
+		var ended judge.Interval
+		c.view(func(*accounting.Aggregator) { snapshot, ended = c.endInterval(isLast) })
+		if c.hasPanicked() {
+			return
+		}
+
 		if isLast && !c.end.isAborted() { // an interrupted run must end at once
 			c.samplers.target.Finish(context.Background())
 		}
@@ -287,11 +322,8 @@ func (c *collector) runIntervals(length time.Duration) {
 }
 
 // endInterval closes the current interval, and stops the run if the judge says so. The run is not stopped during the
-// drain, because the drain puts no more load on the target.
+// drain, because the drain puts no more load on the target. The caller holds c.mu.
 func (c *collector) endInterval(isLast bool) (results.Snapshot, judge.Interval) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
 	now := c.runRound(observation.Request{EndsInterval: true})
 	c.accounting.Collect(isLast, c.judge.AddWindow)
 	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
@@ -345,56 +377,42 @@ func (c *collector) updateInterim() {
 }
 
 // hasSendsTo calls judge.Judge.HasSendsTo with all sends so far.
-func (c *collector) hasSendsTo(broker string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	c.passSendsToJudge()
-	return c.judge.HasSendsTo(broker)
+func (c *collector) hasSendsTo(broker string) (hasSends bool) {
+	c.viewWithSends(func() { hasSends = c.judge.HasSendsTo(broker) })
+	return hasSends
 }
 
 // beginFault tells the judge that a planned fault begins, and returns a function that tells it that the fault is over. broker
 // is as for judge.Judge.BeginFault.
 func (c *collector) beginFault(broker string) (end func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	c.passSendsToJudge()
-	endFault := c.judge.BeginFault(broker)
-
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-
-		c.passSendsToJudge()
-		endFault()
-	}
+	var endFault func()
+	c.viewWithSends(func() { endFault = c.judge.BeginFault(broker) })
+	return func() { c.viewWithSends(endFault) }
 }
 
 // followRecovery passes the sends to the judge at short intervals, until ctx ends. The intervals of the timeline are too
 // long to tell the errors of a fault from those that begin soon after the recovery.
 func (c *collector) followRecovery(ctx context.Context) {
 	for clock.Sleep(longRound, ctx.Done()) {
-		c.mu.Lock()
-		c.passSendsToJudge()
-		c.mu.Unlock()
+		c.viewWithSends(func() {})
 	}
 }
 
-// passSendsToJudge gives the judge the sends that have ended so far in the current interval. The caller holds c.mu.
-func (c *collector) passSendsToJudge() {
-	c.runRound(observation.Request{Tallies: true})
-	c.accounting.Collect(false, c.judge.AddWindow)
-	c.judge.AddInterval(c.accounting.TakeSends())
+// viewWithSends gives the judge the sends that have ended so far in the current interval, and then
+// calls f as view does.
+func (c *collector) viewWithSends(f func()) {
+	c.view(func(*accounting.Aggregator) {
+		c.runRound(observation.Request{Tallies: true})
+		c.accounting.Collect(false, c.judge.AddWindow)
+		c.judge.AddInterval(c.accounting.TakeSends())
+		f()
+	})
 }
 
 // takeReading returns the state of the run for its search.
-func (c *collector) takeReading() search.Reading {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	c.passSendsToJudge()
-	return c.accounting.Read()
+func (c *collector) takeReading() (reading search.Reading) {
+	c.viewWithSends(func() { reading = c.accounting.Read() })
+	return reading
 }
 
 // recordFailedRequest records the error of one of the coordinator's own requests, and logs the first of each kind.
@@ -407,6 +425,7 @@ func (c *collector) recordFailedRequest(op driver.Op, err error) {
 
 // finish writes what remains after close, and completes run; see accounting.Aggregator.Finish.
 func (c *collector) finish(run *results.Run, consumedAll []bool) *judge.Measurement {
+	c.out.saveLedger(c.ledger) // if the summary panics, the report has only this file
 	measured, evidence := c.accounting.Finish(run, consumedAll, c.end.isAborted())
 	run.Nodes = mergeNodes(c.samplers.usage.Nodes(), run.Nodes)
 	run.Replication = c.samplers.slaves.summary()

@@ -3,6 +3,7 @@ package load
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -68,7 +69,13 @@ type coordinator struct {
 
 // run makes the measurement. Its stages are in setup.go, in this file, and in evidence.go.
 func (co *coordinator) run(ctx context.Context) (m *judge.Measurement, err error) {
-	defer co.collector.out.display.Flush()
+	defer func() {
+		display := co.collector.out.display
+		display.Flush()
+		if panicked := display.Err(); panicked != nil {
+			m, err = nil, errors.Join(err, panicked)
+		}
+	}()
 	stopErrorFeed := co.showClientErrors()
 	defer stopErrorFeed()
 
@@ -84,11 +91,15 @@ func (co *coordinator) run(ctx context.Context) (m *judge.Measurement, err error
 
 	if err := runSteps(ctx, co.setUpUnlessStopped, co.startLoad); err != nil {
 		co.abandonStart(err)
-		return nil, err
+		return nil, cmp.Or(co.collector.bugs.Err(), err)
 	}
 
 	co.runLoad(ctx)
-	return co.gatherEvidence(ctx), nil
+	co.collector.stopOnPanic(func() { m = co.gatherEvidence(ctx) })
+	if err := cmp.Or(co.collector.bugs.Err(), co.collector.out.disk.Err()); err != nil {
+		return nil, err
+	}
+	return m, nil
 }
 
 // showClientErrors implements Config.ShowErrors, until stop is called.
@@ -191,7 +202,7 @@ func (co *coordinator) announceMeasuring() {
 // returns when everything is sent.
 func (co *coordinator) awaitSent() {
 	if co.plan.Search != nil {
-		co.newSteering().run()
+		co.collector.stopOnPanic(co.newSteering().run)
 	}
 
 	// A command fails only if the load has stopped or a generator has died, and a dead generator stops the load.

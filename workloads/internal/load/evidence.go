@@ -17,7 +17,7 @@ import (
 )
 
 // gatherEvidence finds out what has become of the remaining messages and whether the brokers still serve, and returns the
-// measurement.
+// measurement. It returns nil if the accounting has panicked.
 func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	// The timeline ends first, so that the following requests do not count as the work of the load.
 	var outages []results.Outage
@@ -32,6 +32,9 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 		work = a.Work()
 	})
 	co.collector.close()
+	if co.collector.hasPanicked() {
+		return nil
+	}
 
 	// The lag is read after the read-back, so that it includes every message that the read-back has found. The probe comes
 	// last, because its messages add to the lag.

@@ -148,7 +148,8 @@ func Run(ctx context.Context, cfg Config) (*results.Run, error) {
 
 // Measure executes the plan and returns what it measured, without a verdict, so that the caller can add evidence of its own.
 // The measurement's Run is cfg.Record. Measure returns an error only if the run could not start, for example because Admin
-// lacks an interface that the plan needs.
+// lacks an interface that the plan needs, or if the analysis has panicked. That error wraps bug.Err:
+// the run has cleaned up and cfg.Out has its intervals, but cfg.Record may be half written.
 //
 // Measure ends early when ctx ends, a node dies, the sink fails or a threshold stops the run. The result then has what was
 // measured until then. All goroutines have ended when Measure returns.

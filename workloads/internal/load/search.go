@@ -50,7 +50,8 @@ func (s *steering) Read(at time.Duration) (search.Reading, bool) {
 	if !clock.Sleep(at-s.clock.Elapsed(), s.clock.Stopped()) || s.clock.IsStopped() {
 		return search.Reading{}, false
 	}
-	return s.collector.takeReading(), true
+	reading := s.collector.takeReading()
+	return reading, !s.collector.hasPanicked()
 }
 
 // Evaluate implements search.Load.

@@ -1,0 +1,61 @@
+package load
+
+import (
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"rmqbench/internal/bug"
+	"rmqbench/results"
+	"rmqbench/workloads/internal/load/internal/accounting"
+)
+
+func TestRunCleansUpAfterPanic(t *testing.T) {
+	t.Parallel()
+
+	// Each defect is planted after the first interval.
+	for name, plant := range map[string]func(*coordinator){
+		"summary": func(co *coordinator) {
+			co.collector.view(func(*accounting.Aggregator) { co.cfg.Record = nil })
+		},
+		"judge during the load": func(co *coordinator) {
+			co.collector.view(func(*accounting.Aggregator) { co.collector.judge = nil })
+		},
+		"round": func(co *coordinator) {
+			co.collector.view(func(*accounting.Aggregator) { co.collector.accounting = nil })
+		},
+		"disk":    func(co *coordinator) { co.collector.out.disk.Add(func() { panic("planted") }) },
+		"display": func(*coordinator) { panic("planted") },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			tg := newTarget()
+			sink := new(memorySink)
+			cfg := configOf(tg, simplePlan(10, 3*time.Second))
+			cfg.Out = sink
+
+			var co *coordinator
+			var once sync.Once
+			cfg.Progress = func(results.Snapshot) { once.Do(func() { plant(co) }) }
+
+			l, err := cfg.complete()
+			if err != nil {
+				t.Fatal(err)
+			}
+			local := cfg.newGenerator(l)
+			defer local.Close()
+			co = newCoordinator(cfg, l, fleet{{Control: local}})
+
+			if m, err := co.run(t.Context()); m != nil || !errors.Is(err, bug.Err) {
+				t.Errorf("%s: got %v", name, err)
+			}
+			calls := strings.Join(tg.calls, ", ")
+			isClean := strings.Contains(calls, "delete topic") && strings.Contains(calls, "delete group")
+			if !isClean || tg.open != 0 || len(sink.points) == 0 {
+				t.Errorf("%s: %d open clients, %d intervals, after %s", name, tg.open, len(sink.points), calls)
+			}
+		})
+	}
+}
