@@ -163,6 +163,16 @@ func TestNoSecretInAnyOutput(t *testing.T) {
 	}
 }
 
+func TestGeneratorPodsGetOnlyTheToken(t *testing.T) {
+	t.Parallel()
+
+	manifests, _, _ := execute(t, strings.Fields(inPods+" --set secretKey=hush")...)
+	generators := manifests[strings.LastIndex(manifests, "\n---")+1:]
+	if strings.Contains(generators, "envFrom") || !strings.Contains(generators, "key: "+runner.TokenEnv) {
+		t.Errorf("got:\n%s", generators)
+	}
+}
+
 // searchFiles fails the test if marker is in the name or the content of a file or an archive below dir.
 func searchFiles(t *testing.T, dir, marker string) {
 	t.Helper()

@@ -92,6 +92,15 @@ type kubeContainer struct {
 			Name string `json:"name"`
 		} `json:"secretRef"`
 	} `json:"envFrom"`
+	Env []struct {
+		Name      string `json:"name"`
+		ValueFrom struct {
+			SecretKeyRef struct {
+				Name string `json:"name"`
+				Key  string `json:"key"`
+			} `json:"secretKeyRef"`
+		} `json:"valueFrom"`
+	} `json:"env"`
 	Resources struct {
 		Limits   map[string]string `json:"limits"`
 		Requests map[string]string `json:"requests"`

@@ -202,7 +202,12 @@ func (k *fakeCluster) startPod(component string, index int, start func(*exec.Cmd
 	cmd := exec.Command(k.Program,
 		strings.Fields(strings.ReplaceAll(strings.Join(container.Command[1:], " "), ":7070", ":"+k.Port))...)
 	cmd.Env = []string{"TMPDIR=" + k.Dir, "JOB_COMPLETION_INDEX=" + strconv.Itoa(index)}
-	if container.EnvFrom[0].SecretRef.Name == secret.Metadata.Name {
+	for _, variable := range container.Env {
+		if ref := variable.ValueFrom.SecretKeyRef; ref.Name == secret.Metadata.Name {
+			cmd.Env = append(cmd.Env, variable.Name+"="+secret.StringData[ref.Key])
+		}
+	}
+	if len(container.EnvFrom) > 0 && container.EnvFrom[0].SecretRef.Name == secret.Metadata.Name {
 		for key, value := range secret.StringData {
 			cmd.Env = append(cmd.Env, key+"="+value)
 		}

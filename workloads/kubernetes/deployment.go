@@ -33,7 +33,7 @@ type Options struct {
 	CPU, Memory  string            // of each pod, as Kubernetes quantities
 	PodPatch     string            // file with a strategic merge patch of each pod; may be empty
 	StartTimeout time.Duration     // for the coordinator, and again for the generators
-	Secrets      map[string]string // environment variables of the pods
+	Secrets      map[string]string // environment variables of the coordinator
 	Note         func(i18n.Message)
 }
 

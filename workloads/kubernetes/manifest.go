@@ -166,15 +166,22 @@ func (d *Deployment) newJob(ctx context.Context, c component, pods int, spec obj
 
 // newPodTemplate returns the pod template of a component, with the user's patch.
 func (d *Deployment) newPodTemplate(ctx context.Context, c component, args []string) (pod object, err error) {
+	// A generator gets the key of the load from the coordinator, and must not get that of the admin.
+	onlyVariable := ""
+	if c == generator {
+		onlyVariable = runner.TokenEnv
+	}
+
 	var text bytes.Buffer
 	err = podTemplate.Execute(&text, object{
-		"Labels":  d.labels(c),
-		"Image":   d.options.Image,
-		"CPU":     d.options.CPU,
-		"Memory":  d.options.Memory,
-		"Secret":  d.name,
-		"Command": append([]string{"rmqbench", string(c)}, args...),
-		"Stdin":   c == coordinator,
+		"Labels":       d.labels(c),
+		"Image":        d.options.Image,
+		"CPU":          d.options.CPU,
+		"Memory":       d.options.Memory,
+		"Secret":       d.name,
+		"OnlyVariable": onlyVariable,
+		"Command":      append([]string{"rmqbench", string(c)}, args...),
+		"Stdin":        c == coordinator,
 	})
 	if err != nil {
 		return nil, err

@@ -24,7 +24,11 @@ spec:
     - name: rmqbench
       image: {{json .Image}}
       command: {{json .Command}}
+{{- if .OnlyVariable}}
+      env: [{name: {{.OnlyVariable}}, valueFrom: {secretKeyRef: {name: {{.Secret}}, key: {{.OnlyVariable}}}}}]
+{{- else}}
       envFrom: [{secretRef: {name: {{.Secret}}}}]
+{{- end}}
       stdin: {{.Stdin}}
       stdinOnce: {{.Stdin}} # the input ends when kubectl attach does
       terminationMessagePolicy: FallbackToLogsOnError
