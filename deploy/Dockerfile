@@ -21,12 +21,15 @@ EXPOSE 9876 10911 8081 9880
 HEALTHCHECK --interval=1s --timeout=12s --retries=10 CMD ["refbroker", "ready"]
 ENTRYPOINT ["refbroker", "dev"]
 
-# A dry run fetches a client's jars, verifies them, and compiles the adapter. The classes fit only this major version of Java.
+# A short run fetches a client's jars, verifies them, and compiles the adapter. The classes fit only this major version of Java.
+# Exit code 98 says only that the machine was too busy for a valid measurement.
 FROM maven:3.9.11-eclipse-temurin-17 AS clients
 COPY --from=build /image/usr/local/bin /usr/local/bin
 RUN export XDG_CACHE_HOME=/image/opt/cache && \
-    rmqbench run smoke.yaml --driver client-java --dry-run && \
-    rmqbench run smoke.yaml --driver client-java --dry-run --profile go-proxy --set protocol=grpc
+    for protocol in remoting grpc; do \
+        rmqbench run --rate 10/s --duration 1s --driver client-java --set java.warmUp=false \
+            --profile go-proxy --set protocol=$protocol --out "$(mktemp -d)" || [ $? = 98 ] || exit 1; \
+    done
 
 # The image for --driver client-java: see docs/guides/kubernetes.md. Add --target java to build it.
 # The user owns the cache, so that an image on top of this one can compile the adapter for other jars.
