@@ -15,7 +15,7 @@ final class ClientSpec {
     final boolean useTls;
     final String trustedCertificates;
     final String certificate;
-    final String privateKey;
+    final String privateKey; // PEM text, unlike the two paths above
     final String instance;
     final String group;
     final List<String> topics;
