@@ -36,13 +36,18 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (l *Ledger) Save(path string, now time.Time) error {
 	l.callMu.Lock()
 	l.savedAt = now
-	encoded := l.encode()
-	l.callMu.Unlock()
+	encoded := l.encodeAndUnlock()
 
 	if err := results.ReplaceFileUnsynced(path, encoded); err != nil {
 		return i18n.Errorf("save the ledger: %w", err)
 	}
 	return nil
+}
+
+// encodeAndUnlock releases callMu even if the encoding panics, so that the run can still end.
+func (l *Ledger) encodeAndUnlock() []byte {
+	defer l.callMu.Unlock()
+	return l.encode()
 }
 
 // readStateFS reads the ledger file from files. Error messages use dir as the name of the directory.

@@ -45,8 +45,7 @@ func (l *Ledger) finishBySubscriber(consumedAll func(subscriber int) bool) resul
 func (l *Ledger) Interim() (results.Ledger, error) {
 	// The summary is made from a copy, so that imports need not wait for it.
 	l.callMu.Lock()
-	encoded := l.encode()
-	l.callMu.Unlock()
+	encoded := l.encodeAndUnlock()
 
 	snapshot, err := decodeState(encoded)
 	if err != nil {
