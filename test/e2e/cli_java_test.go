@@ -36,3 +36,19 @@ func TestRunOnJava(t *testing.T) {
 		t.Errorf("settings %v", s)
 	}
 }
+
+// The JVM of a generator gets the private key through its pipe, and not as a file.
+func TestJavaClientCertificate(t *testing.T) {
+	t.Parallel()
+
+	cluster, trusted := startWithMutualTLS(t)
+	defer cluster.Stop()
+
+	c := rmqbench(t, strings.Fields("run --messages 20 --rate 10/s --out run --driver client-java --generators 2 "+
+		"--set java.warmUp=false --set limits.lateness=1m --namesrv "+cluster.NameServer()+
+		" --set tls=true --set tlsCert="+trusted+".pem --set tlsKey="+trusted+".key")...)
+	c.run(t, 0)
+	if l := c.record(t, "run").Run.Ledger; l.Acked != 20 {
+		t.Errorf("%+v, want 20 acknowledged", l)
+	}
+}

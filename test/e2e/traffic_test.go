@@ -69,13 +69,12 @@ func writeCertificate(t *testing.T, name string) {
 	harness.Must(t, os.WriteFile(name+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), 0o600))
 }
 
-func TestClientCertificate(t *testing.T) {
-	t.Parallel()
+// startWithMutualTLS starts a cluster that admits only trusted.pem, whose key is trusted.key.
+func startWithMutualTLS(t *testing.T) (_ *refbroker.Cluster, trusted string) {
+	t.Helper()
 
-	trusted := filepath.Join(t.TempDir(), "trusted")
-	stranger := filepath.Join(t.TempDir(), "stranger")
+	trusted = filepath.Join(t.TempDir(), "trusted")
 	writeCertificate(t, trusted)
-	writeCertificate(t, stranger)
 
 	settings := map[string]string{
 		"tls.server.mode": "enforcing", "tls.test.mode.enable": "false", "tls.server.need.client.auth": "require",
@@ -87,7 +86,16 @@ func TestClientCertificate(t *testing.T) {
 	maps.Copy(broker, settings)
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{NameServer: settings, Broker: broker})
 	harness.Must(t, err)
+	return cluster, trusted
+}
+
+func TestClientCertificate(t *testing.T) {
+	t.Parallel()
+
+	cluster, trusted := startWithMutualTLS(t)
 	defer cluster.Stop()
+	stranger := filepath.Join(t.TempDir(), "stranger")
+	writeCertificate(t, stranger)
 
 	present := func(name string) string {
 		return " --set tls=true --set tlsCert=" + name + ".pem --set tlsKey=" + name + ".key"
