@@ -89,6 +89,8 @@ var secretCases = []struct{ args, text, want string }{
 	{"run smoke ---sk=§", "", "bad flag syntax"},
 	{asProfile, externalHead + "secretKey §: a", "in:4"},
 	{"validate ~/in --json", "extends: smoke\nsecretKey§: a", "unknown key"},
+	{"validate ~/in", "extends: smoke\nsecretKey: {§}", "unknown key"},
+	{asProfile, externalHead + "tls: true\n  secretKey §", "in:4"},
 	{"run smoke --set java.pw=§", "", "unknown key"},
 	{"run smoke --set proxy.pw=§", "", "no proxy"},
 	{"run smoke --set broker.p-w=§", "", "p-w"},

@@ -14,6 +14,7 @@ import (
 	"github.com/goccy/go-yaml/token"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 )
 
 // maxDepth bounds nesting. The workload language needs seven levels.
@@ -375,6 +376,11 @@ func (p *yamlParser) buildNode(n ast.Node, at Span, depth int) *Node {
 		p.values = append(p.values, value.At)
 	}
 
+	// An indented line that lacks its colon continues the value above it.
+	if strings.Contains(value.Text, " ") {
+		p.keyTexts = append(p.keyTexts, value.Text)
+	}
+
 	return value
 }
 
@@ -401,7 +407,12 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 
 		p.keys = append(p.keys, key.At)
 		p.keyTexts = append(p.keyTexts, key.Text)
+
+		keysBefore := len(p.keys)
 		value := p.buildNode(pair.Value, key.At, depth+1)
+		if secret.IsName(key.Text) { // a secret in braces is parsed as a key, which excerpts would show
+			p.keys = p.keys[:keysBefore]
+		}
 		entry := Entry{Key: key.Text, At: key.At, Value: value}
 
 		switch firstLine, isDuplicate := lineOf[key.Text]; {

@@ -39,7 +39,7 @@ type Reader struct {
 	ShowValues bool
 
 	keys, values []Span   // of the scalars that were parsed
-	keyTexts     []string // see concealKeys
+	keyTexts     []string // of the keys, and of the values that may include one; see concealKeys
 
 	lenient bool // while ParseLenient runs
 	files   []file
