@@ -35,6 +35,7 @@ func TestRunCleansUpAfterPanic(t *testing.T) {
 			sink := new(memorySink)
 			cfg := configOf(tg, simplePlan(10, 3*time.Second))
 			cfg.Out = sink
+			cfg.Isolate = true
 
 			var co *coordinator
 			var once sync.Once
