@@ -54,6 +54,9 @@ func (s *state) concealArguments(text string) string {
 func concealArgument(previous, arg string) string {
 	switch {
 	case isSettingsFlag(previous):
+		if setting.Parse("", arg).LacksSeparator() { // another error may come before errNoSeparator
+			return secret.Concealed
+		}
 	case keyWithoutValue.MatchString(previous):
 		return secret.Concealed
 	case settingForm.MatchString(arg) && mayHoldSecret(arg): // its --set was forgotten

@@ -91,6 +91,7 @@ var secretCases = []struct{ args, text, want string }{
 	{"validate ~/in --json", "extends: smoke\nsecretKey§: a", "unknown key"},
 	{"validate ~/in", "extends: smoke\nsecretKey: {§}", "unknown key"},
 	{asProfile, externalHead + "tls: true\n  secretKey §", "in:4"},
+	{"run smoke --aa --set sk§", "", "rmqbench compare"},
 	{"run smoke --set java.pw=§", "", "unknown key"},
 	{"run smoke --set proxy.pw=§", "", "no proxy"},
 	{"run smoke --set broker.p-w=§", "", "p-w"},
