@@ -41,7 +41,7 @@ func TestRunOnJava(t *testing.T) {
 func TestJavaClientCertificate(t *testing.T) {
 	t.Parallel()
 
-	cluster, trusted := startWithMutualTLS(t)
+	cluster, trusted := startWithMutualTLS(t, nil)
 	defer cluster.Stop()
 
 	c := rmqbench(t, strings.Fields("run --messages 20 --rate 10/s --out run --driver client-java --generators 2 "+
