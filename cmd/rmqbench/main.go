@@ -18,14 +18,13 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
 	"golang.org/x/term"
 
 	"rmqbench/cmd/internal/terminal"
+	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/secret"
 	"rmqbench/internal/spool"
 	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
@@ -85,6 +84,7 @@ type state struct {
 
 	stop    *interrupts     // set by main
 	display *spool.Queue    // of notes and live views; set by main
+	bugs    *bug.Recorder   // decides the exit code, whatever the verdict is; set by main
 	summary string          // printed last, after any error
 	noColor bool            // --no-color
 	verbose bool            // --verbose
@@ -104,6 +104,7 @@ func (s *state) main(ctx context.Context) int {
 	s.stderr = terminal.NewWriter(s.stderr)
 	s.stop = s.newInterrupts(ctx)
 	defer s.stop.release()
+	s.bugs = new(bug.Recorder)
 	s.runs = new(runner.History)
 	s.display = spool.New(maxDisplayUpdates)
 	defer s.display.Flush()
@@ -116,8 +117,18 @@ func (s *state) main(ctx context.Context) int {
 	root.SetArgs(s.args)
 	addExitCodes(root)
 
-	err := root.ExecuteContext(ctx)
+	// Commands stop their nodes and generators in deferred calls, which also run after a panic.
+	err := bug.Catch(func() error { return root.ExecuteContext(ctx) })
 	s.display.Flush() // a full queue would skip the closing message
+
+	s.bugs.Record(err)
+	s.bugs.Record(s.display.Err())
+	if panicked := s.bugs.Err(); panicked != nil {
+		if !errors.Is(err, panicked) {
+			err = errors.Join(panicked, err)
+		}
+		err = failureError(err)
+	}
 	return s.printOutcome(asExitError(err))
 }
 
@@ -157,14 +168,6 @@ func (s *state) printOutcome(exit *exitError) int {
 		return exitFailed
 	}
 	return exit.code
-}
-
-// concealArguments conceals the secrets in a text that may repeat misplaced arguments of the command line.
-func (s *state) concealArguments(text string) string {
-	for _, arg := range s.args {
-		text = strings.ReplaceAll(text, arg, concealArgument(arg))
-	}
-	return secret.ConcealURLs(text)
 }
 
 // isSameFile reports whether two streams go to the same terminal, pipe or file.

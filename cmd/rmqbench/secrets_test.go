@@ -73,6 +73,25 @@ var secretCases = []struct{ args, text, want string }{
 	{"run smoke --set secretKy=§", "", "secretKy"},
 	{"run smoke --json --set sk=§", "", "sk"},
 	{"run smoke --set secretKey:§", "", "path=value"},
+	{"run smoke --set secretKey§", "", "path=value"},
+	{"run smoke --set §", "", "path=value"},
+	{"run smoke --set sk§==", "", "path=value"},
+	{"run smoke --set sk:§=", "", "path=value"},
+	{"run smoke --json --set secrtKey§=", "", "no value"},
+	{"run smoke --json --set secretKey§=a", "", "secretKey(hidden)"},
+	{"run smoke --set=broker.secretKey§=a", "", "secretKey(hidden)"},
+	{"run smoke --set accessKey=a --set tls=true,secretKey=§", "", "true or false"},
+	{"compare smoke --vary secretKey§", "", "path=value"},
+	{"validate smoke --set secretKey §", "", "path=value"},
+	{"validate smoke --set secretKey= §", "", "not valid"},
+	{"validate smoke --json sk=§ secretKey§", "", "sk=(hidden)"},
+	{"run smoke --secretKey§", "", "unknown flag"},
+	{"run smoke ---sk=§", "", "bad flag syntax"},
+	{asProfile, externalHead + "secretKey §: a", "in:4"},
+	{"validate ~/in --json", "extends: smoke\nsecretKey§: a", "unknown key"},
+	{"validate ~/in", "extends: smoke\nsecretKey: {§}", "unknown key"},
+	{asProfile, externalHead + "tls: true\n  secretKey §", "in:4"},
+	{"run smoke --aa --set sk§", "", "rmqbench compare"},
 	{"run smoke --set java.pw=§", "", "unknown key"},
 	{"run smoke --set proxy.pw=§", "", "no proxy"},
 	{"run smoke --set broker.p-w=§", "", "p-w"},
@@ -144,6 +163,16 @@ func TestNoSecretInAnyOutput(t *testing.T) {
 				searchFiles(t, filepath.Join(dir, "out"), marker)
 			}
 		})
+	}
+}
+
+func TestGeneratorPodsGetOnlyTheToken(t *testing.T) {
+	t.Parallel()
+
+	manifests, _, _ := execute(t, strings.Fields(inPods+" --set secretKey=hush")...)
+	generators := manifests[strings.LastIndex(manifests, "\n---")+1:]
+	if strings.Contains(generators, "envFrom") || !strings.Contains(generators, "key: "+runner.TokenEnv) {
+		t.Errorf("got:\n%s", generators)
 	}
 }
 

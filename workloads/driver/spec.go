@@ -28,6 +28,10 @@ type Spec struct {
 	// Describe returns what the driver supports over Options.Protocol, or an error about Options.Client. It does no I/O,
 	// and gets no addresses.
 	Describe func(Options) (Capabilities, error)
+	// Inspect replaces Install in a dry run. It returns the client's name and version, and the files
+	// or packages whose code a run would execute. It may read these, but must not execute, load or
+	// compile against them. It is optional.
+	Inspect func(ctx context.Context, o Options) (client string, code []string, err error)
 	// Install fetches and builds what the client needs on this machine, and checks Options.Client against it. It tells notice
 	// of a download, and returns the client's name and version. It gets no addresses. It is optional.
 	Install func(ctx context.Context, o Options, notice func(Text)) (client string, err error)
@@ -79,4 +83,7 @@ type Options struct {
 type TLSFiles struct {
 	CA        string // the certificates against which servers are verified
 	Cert, Key string // what the client presents
+	// KeyPEM, if set, is the content of Key, whose file may then be on another machine. It must not
+	// be written to disk, where a killed process would leave it.
+	KeyPEM string
 }

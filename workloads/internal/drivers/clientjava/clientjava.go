@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/profiles/target"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/drivers/grpcapi"
 	"rmqbench/workloads/internal/drivers/rocketmq"
@@ -42,6 +43,7 @@ var Spec = driver.Spec{
 	Protocols:  []driver.Protocol{driver.Remoting, driver.GRPC},
 	ClientKeys: suggestedKeys,
 	Describe:   describe,
+	Inspect:    inspect,
 	Install:    installAndCheck,
 	New:        New,
 }
@@ -128,15 +130,17 @@ func (d *subprocess) targetClients(ctx context.Context) (*clients, error) {
 	d.addresses.Refresh(ctx)
 	target := d.connection()
 	target.addresses = strings.Join(d.addresses.Addresses(), ";")
-	if target.tlsFiles, err = makeAbsolute(d.options.TLSFiles); err != nil {
+	if target.tlsFiles, err = tlsFilesForJVM(d.options.TLSFiles); err != nil {
 		return nil, err
 	}
 	return &clients{jvm: running, target: target, namespace: d.options.Namespace, settings: d.config.settings, nameOf: d.nameOf}, nil
 }
 
-// makeAbsolute converts the paths for the JVM, which has another working directory.
-func makeAbsolute(files driver.TLSFiles) (_ driver.TLSFiles, err error) {
-	for _, path := range []*string{&files.CA, &files.Cert, &files.Key} {
+// tlsFilesForJVM sets KeyPEM, because the JVM gets the key through its pipe. It makes the other
+// paths absolute, because the JVM has another working directory.
+func tlsFilesForJVM(files driver.TLSFiles) (_ driver.TLSFiles, err error) {
+	files.KeyPEM, err = target.Access{Key: files.Key, KeyPEM: files.KeyPEM}.ReadKey()
+	for _, path := range []*string{&files.CA, &files.Cert} {
 		if *path != "" && err == nil {
 			*path, err = filepath.Abs(*path)
 		}
