@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build release test-release test-java-short dist image-dev test test-e2e test-hostile test-combinations test-java test-differential test-differential-short test-other-systems test-browser test-guides test-kubernetes test-diagnosis test-capacity test-application test-service vet cross portable race lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-regressions sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
+.PHONY: build release test-release test-java-short dist image-dev test test-e2e test-hostile test-combinations test-java test-differential test-differential-short test-other-systems test-browser test-guides test-kubernetes test-diagnosis test-capacity test-application test-service vet cross portable race race-core lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-regressions sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -112,6 +112,11 @@ portable: ## the short tests on Linux, with the code that replaces Linux-only ca
 
 race: ## the short tests under the race detector
 	$(GO) test -race -tags e2e -short -vet=off -timeout 15m ./...
+
+RACE_CORE = ./workloads/internal/load ./workloads/internal/load/internal/generator ./workloads/internal/ledger \
+  ./refbroker/internal/store ./refbroker/internal/ha ./refbroker/internal/broker/replica
+race-core: ## race for the engine, the ledger, the store and replication, for CI
+	$(GO) test -race -short -vet=off $(RACEFLAGS) $(RACE_CORE)
 
 lint: bin/golangci-lint ## vet, format and linters, pinned in .ci/tools/go.mod
 	bin/golangci-lint run ./...

@@ -18,7 +18,10 @@ import (
 )
 
 // diskUse simulates two masters and their disk usage. One of them belongs to another cluster.
-type diskUse struct{ ours, theirs float64 }
+type diskUse struct {
+	ours, theirs float64
+	failure      error // of the requests for statistics
+}
 
 func (d *diskUse) respond(address string, request *protocol.Command) (protocol.Header, []byte, error) {
 	if request.Code == protocol.CodeGetBrokerClusterInfo {
@@ -33,7 +36,7 @@ func (d *diskUse) respond(address string, request *protocol.Command) (protocol.H
 	}
 
 	return nil, fmt.Appendf(nil, `{"table":{"commitLogDiskRatio":"0.1","consumeQueueDiskRatio":"%g",
-		"commitLogDirCapacity":"Total : 100,0 GiB, Free : 90,0 GiB."}}`, share), nil
+		"commitLogDirCapacity":"Total : 100,0 GiB, Free : 90,0 GiB."}}`, share), d.failure
 }
 
 // TestExternalDiskLimit checks that a load neither starts nor continues while the disk of a master is too full.
@@ -69,6 +72,13 @@ func TestExternalDiskLimit(t *testing.T) {
 		}
 	}
 
+	// A disk that cannot be seen is not an empty one.
+	use.failure = errors.New("no permission")
+	if got, err := c.CheckDisks(t.Context()); err != nil || len(got.Unknown) != 1 || got.Unknown[0].Broker != "broker-a" {
+		t.Errorf("without statistics: %+v, %v", got, err)
+	}
+
+	use.failure = nil
 	use.ours = 0.91
 	if _, err := c.CheckDisks(t.Context()); err == nil {
 		t.Error("a load goes on beyond the limit")

@@ -10,7 +10,7 @@ const watching = `
 topics: {orders: , payments: }
 producers: {shop: {topic: orders}}
 consumers: {audit: {topic: orders}, caches: {topic: orders, broadcast: true}}
-watch: {CID_app: {topic: payments}}
+watch: {CID_app: {topic: payments}, billing: {topic: orders}}
 phases: {rush: {duration: 10s, arrivals: 100/s}}
 `
 

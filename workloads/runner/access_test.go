@@ -142,8 +142,8 @@ func TestAdminUser(t *testing.T) {
 	}
 
 	for provision, admin := range map[string]string{"true": "root", "false": "app"} {
-		j, err := Prepare(t.Context(),
-			Options{Workload: "quick", Profile: file, Driver: "wire", Set: settingtest.Flags("provision=" + provision)})
+		sets := settingtest.Flags("provision="+provision, "consumers={}", "thresholds=[]")
+		j, err := Prepare(t.Context(), Options{Workload: "quick", Profile: file, Driver: "wire", Set: sets})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,7 +20,6 @@ import (
 	"rmqbench/workloads/internal/fleet"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/overrides"
-	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/session"
 	"rmqbench/workloads/internal/usage"
 )
@@ -39,7 +38,6 @@ type Job struct {
 
 	workload results.Workload // identifies Plan in the record
 	brokers  overrides.Brokers
-	policy   resources.Policy // without a RunID
 	access   access.Access
 	operator profiles.Operator // carries out the faults of an external target
 
@@ -198,8 +196,6 @@ func (j *Job) checkDriver() error {
 	if j.Warnings, err = compat.Check(j.Plan, j.Profile, j.driver); err != nil {
 		return err
 	}
-
-	j.policy = session.NewPolicy(j.Plan, j.Profile, capabilities.SideEffects, j.brokers.With(j.Plan))
 	return j.checkResources()
 }
 

@@ -231,7 +231,7 @@ func (r *run) sessionConfig() session.Config {
 	j, o := r.job, &r.job.Options
 	_, hasFleet := o.Generators.(*Fleet)
 
-	policy := j.policy
+	policy := j.policy()
 	policy.RunID = session.NewRunID(r.record.Started, r.suffix)
 	policy.Isolate = policy.Isolate || (r.shared != nil && !policy.External) // the nodes outlive the run
 

@@ -83,7 +83,8 @@ func (s *sharingMonitor) checkMembersOf(ctx context.Context, g *consumerGroup) e
 			continue
 		}
 		if !g.resource.MayReceiveAll() {
-			return g.resource.Refuse(i18n.Sprintf("consumer group %s has other members (%d, such as %s)", g.name(), len(others), others[0]))
+			return g.resource.Refuse(i18n.Sprintf("consumer group %s has other members (%d, such as %s)",
+				g.name(), len(others), others[0]))
 		}
 
 		g.sharing.others = others

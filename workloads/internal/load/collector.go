@@ -355,12 +355,11 @@ func (c *collector) endInterval(isLast bool) (results.Snapshot, judge.Interval) 
 
 // addOffsets passes a reading of a group's offsets to the accounting, and checks its lag at once.
 func (c *collector) addOffsets(group string, offsets lag.Offsets) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	tracker := c.accounting.OffsetsOf(group)
-	tracker.Add(offsets)
-	c.checkLag(group, tracker.Lag())
+	c.view(func(a *accounting.Aggregator) {
+		tracker := a.OffsetsOf(group)
+		tracker.Add(offsets)
+		c.checkLag(group, tracker.Lag())
+	})
 }
 
 // checkLag stops the load if the lag of a group misses a threshold with abortOnFail. The caller holds c.mu.

@@ -225,7 +225,7 @@ func TestSetupAwaitsReplicas(t *testing.T) {
 				if (err != nil) != (tt.wantErr != "") || (err != nil && !strings.Contains(err.Error(), tt.wantErr)) {
 					t.Errorf("error %v, want %q", err, tt.wantErr)
 				}
-				if slices.Index(fake.calls, "create topic "+probeTopic) < slices.Index(fake.calls, "create group billing") {
+				if slices.Index(fake.calls, "create topic scout") < slices.Index(fake.calls, "create group billing") {
 					t.Errorf("the topic that proves the copy must be created after the groups: %q", fake.calls)
 				}
 			})

@@ -8,10 +8,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/refbroker"
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/load"
@@ -151,6 +153,13 @@ func TestWatchLeavesApplicationAlone(t *testing.T) {
 	if r := runWatching(app.config(t, workload+"\nconsumers: {audit: }")); r.Ledger.Received != r.Ledger.Acked {
 		t.Errorf("%+v", r.Ledger)
 	}
+
+	// Nor does a rewind reach them, however far back it goes.
+	rewinding := app.config(t, workload+"\nconsumers: {replay: }")
+	rewinding.RunID += "-rewind"
+	rewind := &workloads.Rewind{Group: "replay", Back: 72 * time.Hour}
+	rewinding.Plan.Phases[0].Events = []workloads.Event{{At: 200 * time.Millisecond, Rewind: rewind}}
+	runWatching(rewinding)
 }
 
 func TestWatchErrors(t *testing.T) {

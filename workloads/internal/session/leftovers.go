@@ -25,7 +25,8 @@ type Leftover struct {
 	Topics, Groups []string
 }
 
-// NewRunID returns a resources.Policy.RunID. suffix must be six hexadecimal digits; it tells apart runs that start in the same second.
+// NewRunID returns a resources.Policy.RunID. suffix must be six hexadecimal digits; it tells
+// apart runs that start in the same second.
 func NewRunID(start time.Time, suffix string) string {
 	return start.Format("20060102T150405") + "-" + suffix
 }

@@ -26,6 +26,12 @@ type service struct {
 	backlog         int     // messages that each queue had before the run
 }
 
+// isServiceTopic reports whether the service uses a topic. The other topics are the run's own.
+func (s *scenario) isServiceTopic(topic string) bool {
+	name, _, _ := strings.Cut(topic, "-") // without the index of a topic with a count
+	return s.service != nil && (name == s.service.topic || name == s.service.reader.topic)
+}
+
 // The places of a match.
 const (
 	inKey      = "key"

@@ -252,7 +252,10 @@ func (s *scenario) loadLength() (length time.Duration) {
 func (s *scenario) canRead() bool { return s.target.admin != "none" && s.hazard.unreadable == "" }
 
 // mayProbe reports whether the run has topics of its own, to which it may send more than its load.
-func (s *scenario) mayProbe() bool { return s.target.admin != "none" && s.service == nil }
+func (s *scenario) mayProbe() bool {
+	sendsToOwnTopic := func(g *producerGroup) bool { return !g.isStep && !s.isServiceTopic(g.topic) }
+	return s.target.admin != "none" && (s.service == nil || some(s.producers, sendsToOwnTopic))
+}
 
 // drawWorsening makes an eighth of the scenarios stricter or their targets worse, and says how. It returns "" for the others.
 //

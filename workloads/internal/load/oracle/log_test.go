@@ -25,7 +25,7 @@ type history struct {
 	stall         span                      // of the pacers
 	unplanned     []failure
 	misbehaved    bool // the target has done something that a correct one never does
-	changedTopics bool // the run has asked to create or delete a topic, or has sent probes to one
+	changedTopics bool // the run has asked to create or delete a topic of the service, or has sent probes to one
 
 	measuring   time.Duration   // when the warm-up ended
 	stopped     time.Duration   // when the load ended

@@ -22,7 +22,7 @@ func (admin) Close() error { return nil }
 // CreateTopics creates every topic, unless the run only reads what others have sent.
 func (a admin) CreateTopics(_ context.Context, topics []string, _ int, _ driver.MessageType) ([]string, error) {
 	defer a.lock()()
-	a.log.changedTopics = true
+	a.log.changedTopics = a.log.changedTopics || some(topics, a.isServiceTopic)
 	if len(a.producers) == 0 {
 		return nil, nil
 	}
@@ -34,9 +34,9 @@ func (a admin) CreateGroup(context.Context, driver.GroupConfig) (exists bool, er
 	return a.hazard.name == "" && a.service == nil, nil
 }
 
-func (a admin) DeleteTopic(context.Context, string) error {
+func (a admin) DeleteTopic(_ context.Context, topic string) error {
 	defer a.lock()()
-	a.log.changedTopics = true
+	a.log.changedTopics = a.log.changedTopics || a.isServiceTopic(topic)
 	return nil
 }
 

@@ -57,7 +57,7 @@ func (c client) NewConsumer(_ context.Context, cfg driver.ConsumerConfig) (drive
 	})[0]
 
 	m := &member{subscriber: s, cfg: cfg, generator: c.generator, logged: &membership{cfg.Group, span{started, never}, now(), never}}
-	if s.service != nil && !cfg.FromLast && !s.isPositioned {
+	if s.isServiceTopic(cfg.Topic) && !cfg.FromLast && !s.isPositioned {
 		s.fetchBacklog()
 	}
 	s.isPositioned = true

@@ -13,6 +13,10 @@ import (
 // storeBacklog fills the topics of an application with messages from before the run.
 func (m *model) storeBacklog() {
 	for _, q := range slices.Concat(slices.Collect(maps.Values(m.queues))...) {
+		if !m.isServiceTopic(q.topic) {
+			continue
+		}
+
 		for offset := range m.service.backlog {
 			old := &content{id: 1<<45 + uint64(q.index<<8+offset), body: []byte("old"), answer: &answer{isOld: true}}
 			q.entries = append(q.entries, &entry{content: old, queue: q, offset: offset, stored: -time.Hour})

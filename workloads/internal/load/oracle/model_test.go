@@ -278,7 +278,7 @@ func (c client) NewProducer(_ context.Context, cfg driver.ProducerConfig) (drive
 	p := &producer{model: c.model, cfg: cfg, generator: c.generator, isProbe: strings.HasPrefix(cfg.Instance, "probe")}
 	if p.isProbe {
 		p.group = &producerGroup{topic: cfg.Topic, batch: 1}
-		p.log.changedTopics = true
+		p.log.changedTopics = p.log.changedTopics || c.model.isServiceTopic(cfg.Topic)
 	} else {
 		p.group = where(c.model.producers, func(g *producerGroup) bool { return strings.HasPrefix(cfg.Instance, g.name) })[0]
 	}

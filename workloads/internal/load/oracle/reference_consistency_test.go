@@ -133,7 +133,7 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 		}
 	}
 
-	startsAtEnd := c.broadcast && r.service != nil
+	startsAtEnd := c.broadcast && r.isServiceTopic(c.topic)
 	if c.filter != "" || c.mode == "pop" || startsAtEnd || !some(own, r.isFirst) || (r.died != never && reported == 0) {
 		n.equal("skippedOffsets", nil)
 		return

@@ -375,3 +375,13 @@ func TestGrowth(t *testing.T) {
 		}
 	}
 }
+
+// A search skips most of its phases, so a backlog may follow a phase without a length.
+func TestBacklogAfterSkippedPhase(t *testing.T) {
+	t.Parallel()
+
+	all, _ := newApplication(800, sec).watch(edges{0, 10 * sec, 10 * sec, 40 * sec})
+	if last := all[2]; last.CatchUp == nil || math.Abs(float64(last.Backlog)-4000) > 200 {
+		t.Errorf("want a catch-up with about 4,000 messages: %+v", last)
+	}
+}

@@ -164,13 +164,15 @@ func (p *Provisioner) releasePulls() (unreleased []string) {
 
 	tagsByTopic := map[string][]string{}
 	for _, c := range p.layout.Plan.Consumers {
-		if !p.HasCreatedGroup(&c) || p.layout.Pops(&c) {
+		// A broker looks a group up again when one of its POP checkpoints expires, unless the topic is gone.
+		topics := p.layout.Topics[c.Topic].Names
+		ownsTopics := p.hasCreatedTopics(topics)
+		if !p.HasCreatedGroup(&c) || (p.layout.Pops(&c) && ownsTopics) {
 			continue
 		}
 
 		// The topic of an application must get no extra messages, and an SQL filter would reject them.
-		topics := p.layout.Topics[c.Topic].Names
-		if c.SQL != "" || !p.hasCreatedTopics(topics) {
+		if c.SQL != "" || !ownsTopics {
 			unreleased = append(unreleased, p.layout.GroupName(c.Name))
 			continue
 		}
@@ -207,8 +209,8 @@ func describeUnreleased(groups []string) i18n.Message {
 		return i18n.Message{}
 	}
 	return i18n.Coded("cleanup.heldPulls",
-		"a Java broker may create these deleted groups again when their last pulls expire, so run `rmqbench cleanup` "+
-			"with the same `--namesrv` in a minute: %s", results.ListNames(groups))
+		"a broker may create these deleted groups again when their last pulls or pops expire, so run `rmqbench cleanup` "+
+			"with the same `--namesrv` in two minutes: %s", results.ListNames(groups))
 }
 
 // popRetryTopics returns the retry topics that brokers may have created for the groups that pop.

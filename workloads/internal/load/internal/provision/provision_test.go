@@ -37,7 +37,7 @@ func TestPullsAreReleasedOnlyInOwnTopics(t *testing.T) {
 	r.topics = []string{"own"}
 	r.groups = []string{"tagged", "all", "sql", "guest", "pop"}
 
-	if got, want := r.releasePulls(), []string{"sql", "guest"}; !slices.Equal(got, want) {
+	if got, want := r.releasePulls(), []string{"sql", "guest", "pop"}; !slices.Equal(got, want) {
 		t.Errorf("unreleased groups: %q, want %q", got, want)
 	}
 	if want := map[string][]string{"own": {"a"}}; !reflect.DeepEqual(admin.tagsByTopic, want) {

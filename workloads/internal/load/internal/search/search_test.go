@@ -237,3 +237,19 @@ func TestEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestSearchStopsWhenApplicationHangs(t *testing.T) {
+	t.Parallel()
+
+	for _, filters := range []bool{false, true} {
+		m := newModel(1)
+		m.commitInterval = 5 * time.Second
+		m.filters = filters
+		m.hangsAt = 12
+
+		found := Run(newPlan(), m)
+		if found.End != results.SearchStopped || m.aborted.IsZero() || m.now > 45 {
+			t.Errorf("filters %v: the search ended as %s after %.0f s: %s", filters, found.End, m.now, m.aborted)
+		}
+	}
+}
