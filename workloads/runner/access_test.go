@@ -142,8 +142,8 @@ func TestAdminUser(t *testing.T) {
 	}
 
 	for provision, admin := range map[string]string{"true": "root", "false": "app"} {
-		sets := settingtest.Flags("provision="+provision, "consumers={}", "thresholds=[]")
-		j, err := Prepare(t.Context(), Options{Workload: "quick", Profile: file, Driver: "wire", Set: sets})
+		j, err := Prepare(t.Context(),
+			Options{Workload: "quick", Profile: file, Driver: "wire", Set: settingtest.Flags("provision=" + provision)})
 		if err != nil {
 			t.Fatal(err)
 		}

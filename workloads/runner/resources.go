@@ -2,6 +2,7 @@ package runner
 
 import (
 	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/session"
@@ -30,21 +31,22 @@ func (j *Job) policy() resources.Policy {
 // MissingSafeguards says which safeguards cannot work on the job's target.
 func (j *Job) MissingSafeguards() []Message { return session.MissingSafeguards(j.Profile) }
 
-// checkResources refuses a job that would harm the other users of its resources. The engine repeats
-// this check, so a job whose protocol is only a guess is refused here only if no protocol would do.
+// checkResources refuses a job that would harm the other users of its resources. What only gRPC would
+// make harmful is left to the engine, which repeats the check once the endpoint has responded.
 func (j *Job) checkResources() error {
-	check := func(policy resources.Policy) error { return resources.List(j.Plan, policy).Check(j.Plan, policy) }
-	err := check(j.policy())
-
-	isGuess := (j.Options.DryRun || j.Options.isRemote()) && j.requested.Protocol == ""
-	if err == nil || !isGuess {
-		return usage.Wrap(err)
+	policy := j.policy()
+	if err := checkForAnyProtocol(j.Plan, policy); err != nil || !j.Options.DryRun {
+		return err
 	}
 
-	if j.Options.DryRun {
+	if err := j.Resources().Check(j.Plan, policy); err != nil {
 		j.Warnings = append(j.Warnings, i18n.Sprintf("If the endpoint speaks gRPC, the run will be refused: %v", err))
 	}
-	overRemoting := j.policy()
-	overRemoting.GRPC = false
-	return usage.Wrap(check(overRemoting))
+	return nil
+}
+
+// checkForAnyProtocol returns a usage error for what not even the remoting protocol makes safe.
+func checkForAnyProtocol(plan *workloads.Plan, policy resources.Policy) error {
+	policy.GRPC = false
+	return usage.Wrap(resources.List(plan, policy).Check(plan, policy))
 }

@@ -12,6 +12,7 @@ import (
 	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/overrides"
+	"rmqbench/workloads/internal/session"
 	"rmqbench/workloads/internal/usage"
 )
 
@@ -45,6 +46,10 @@ func Validate(ctx context.Context, o Options) (plan *workloads.Plan, warnings []
 		warnings, err = compat.Check(plan, profile, spec)
 	}
 	if err != nil {
+		return nil, nil, err
+	}
+
+	if err := checkForAnyProtocol(plan, session.NewPolicy(plan, profile, driver.SideEffects{}, nil)); err != nil {
 		return nil, nil, err
 	}
 

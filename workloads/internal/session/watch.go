@@ -50,7 +50,8 @@ func (s *Session) watchDisks(ctx context.Context) error {
 		}
 
 		for _, unknown := range check.Unknown {
-			if !hasWarned[unknown.Broker] {
+			// A user whom the brokers do not know cannot send either, and gets an error that says so.
+			if !hasWarned[unknown.Broker] && !errors.Is(unknown.Err, driver.ErrUnauthenticated) {
 				hasWarned[unknown.Broker] = true
 				s.warn(i18n.Coded("disk.unguarded", "%v; nothing stops the run from filling a disk that it cannot see", unknown.Err))
 			}
