@@ -116,7 +116,7 @@ race: ## the short tests under the race detector
 RACE_CORE = ./workloads/internal/load ./workloads/internal/load/internal/generator ./workloads/internal/ledger \
   ./refbroker/internal/store ./refbroker/internal/ha ./refbroker/internal/broker/replica
 race-core: ## race for the engine, the ledger, the store and replication, for CI
-	$(GO) test -race -short -vet=off $(RACEFLAGS) $(RACE_CORE)
+	$(GO) test -race -short -vet=off -timeout 15m $(RACEFLAGS) $(RACE_CORE)
 
 lint: bin/golangci-lint ## vet, format and linters, pinned in .ci/tools/go.mod
 	bin/golangci-lint run ./...
