@@ -74,7 +74,7 @@ func (a *Aggregator) Read() search.Reading {
 	for _, w := range a.plan.Watched {
 		r.Queues = append(r.Queues, search.QueueUpdate{
 			Group:     w.Name,
-			IsWatched: true,
+			IsService: a.plan.LoadsApplication(),
 			Filters:   a.OffsetsOf(w.Name).Client().Filters,
 			States:    a.search.watched[w.Name],
 		})

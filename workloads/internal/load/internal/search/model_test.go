@@ -157,7 +157,7 @@ func (m *model) newReading(at time.Duration) Reading {
 
 	r.Queues = []QueueUpdate{
 		{States: []QueueState{{At: at, Arrived: float64(m.arrivals), Waiting: float64(m.arrivals - r.Sends.Ended)}}},
-		{Group: "billing", Delay: m.delay, IsWatched: m.commitInterval > 0, Filters: m.filters},
+		{Group: "billing", Delay: m.delay, IsService: m.commitInterval > 0, Filters: m.filters},
 	}
 	if m.commitInterval == 0 || at%m.commitInterval == 0 {
 		r.Queues[1].States = m.backlogs

@@ -35,7 +35,7 @@ type QueueUpdate struct {
 	Delay  time.Duration // after which a message that has arrived reaches the queue
 	States []QueueState
 
-	IsWatched bool // the group is an application's
+	IsService bool // the group is of an application that gets the run's messages, and not a neighbor
 	Filters   bool // its offsets may stay behind the messages that it does not want
 }
 

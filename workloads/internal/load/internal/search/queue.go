@@ -38,7 +38,7 @@ type queue struct {
 	delay  time.Duration // as in QueueUpdate
 	states []QueueState  // in the order of time; never empty
 
-	isWatched, filters bool // as in QueueUpdate
+	isService, filters bool // as in QueueUpdate
 
 	calmWait time.Duration // the longest wait of the calmest step
 	stuck    float64       // messages that stay however long the run pauses, such as lost ones
@@ -48,7 +48,7 @@ func newQueue(of QueueUpdate) *queue {
 	return &queue{
 		group:     of.Group,
 		delay:     of.Delay,
-		isWatched: of.IsWatched,
+		isService: of.IsService,
 		filters:   of.Filters,
 		states:    []QueueState{{}},
 		calmWait:  maxCalmWait,
