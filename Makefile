@@ -113,7 +113,7 @@ portable: ## the short tests on Linux, with the code that replaces Linux-only ca
 race: ## the short tests under the race detector
 	$(GO) test -race -tags e2e -short -vet=off -timeout 15m ./...
 
-RACE_CORE = ./workloads/internal/load ./workloads/internal/load/internal/generator ./workloads/internal/ledger \
+RACE_CORE = ./workloads/internal/load ./workloads/internal/load/generator ./workloads/internal/ledger \
   ./refbroker/internal/store ./refbroker/internal/ha ./refbroker/internal/broker/replica
 race-core: ## race for the engine, the ledger, the store and replication, for CI
 	$(GO) test -race -short -vet=off -timeout 15m $(RACEFLAGS) $(RACE_CORE)
@@ -191,7 +191,7 @@ oracle-defects: ## the planted measurement defects that the oracle must find; ON
 	@$(ORACLE) -run '^TestDefectsAreFound$$' -defects '$(or $(ONLY),*)' -seeds $(or $(SEEDS),1000)
 
 mutate-judge: ## disables each condition of the judge in turn; a test must fail for each
-	$(GO) run ./test/tools/mutate ./workloads/internal/judge
+	$(GO) run ./test/tools/mutate ./workloads/internal/analysis/judge
 
 FUZZTIME ?= 10s
 fuzz-short: ## every fuzz target for FUZZTIME

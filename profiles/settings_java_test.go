@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/profilestest"
 	"rmqbench/profiles"
+	"rmqbench/profiles/profilestest"
 )
 
 // The settings are read from real jars. Those of the library, which runs do not check, exist.

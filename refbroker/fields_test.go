@@ -101,7 +101,7 @@ type source struct {
 
 var loadSource = sync.OnceValues(func() (*source, error) {
 	all, err := packages.Load(&packages.Config{Mode: packages.LoadSyntax},
-		"./cli", "./protocol", "./remoting", "../internal/statictopic",
+		"./cli", "./protocol", "./remoting", "./statictopic",
 		"./internal/broker/...", "./internal/auth", "./internal/controller", "./internal/ha", "./internal/namesrv", "./internal/proxy",
 		"./internal/store", "./internal/timer", "./internal/exporter", "./internal/budget")
 	s := &source{packages: map[string]*types.Package{}, readers: map[*types.Var][]string{}}

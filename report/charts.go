@@ -9,13 +9,13 @@ import (
 
 	"gonum.org/v1/plot/plotter"
 
-	"rmqbench/internal/stats"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // maxSeries is the number of names that a chart can distinguish by colour.

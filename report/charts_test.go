@@ -13,10 +13,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rmqbench/internal/reporttest"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
 	"rmqbench/results"
 )
 

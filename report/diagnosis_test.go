@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/reporttest"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

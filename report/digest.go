@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

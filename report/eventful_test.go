@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/reporttest"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/reporttest"
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/tty"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

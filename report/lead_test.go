@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/internal/reporttest"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
 	"rmqbench/results"
 )
 

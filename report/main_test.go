@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"rmqbench/internal/reporttest"
+	"rmqbench/report/reporttest"
 )
 
 // runs returns the synthetic runs that every format is tested with.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/internal/tty"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

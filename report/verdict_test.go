@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/reporttest"
-	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/internal/reporttest"
 	"rmqbench/report/internal/chart"
+	"rmqbench/report/reporttest"
 	"rmqbench/results"
 )
 

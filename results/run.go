@@ -188,7 +188,7 @@ func (s Status) WorseThan(other Status) bool {
 	return max(0, slices.Index(order, s)) > max(0, slices.Index(order, other))
 }
 
-// Verdict is the judgement on a run, together with Run.Thresholds. Only package workloads/internal/judge sets them.
+// Verdict is the judgement on a run, together with Run.Thresholds. Only package workloads/internal/analysis/judge sets them.
 type Verdict struct {
 	// Result also covers the thresholds. Encode derives Result for other programs; Go code should use Run.Result.
 	Result Result `json:"result,omitempty"`

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/statictopic"
 )
 
 // staticFlags are those of commands that change a static topic.

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
 )
 
 // shop sends to the logical queues of a static topic and consumes them, as Java's clients do.

@@ -11,9 +11,9 @@ import (
 
 	"rmqbench/cmd/internal/terminal"
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/tty"
 	"rmqbench/report"
 	"rmqbench/report/live"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/stats"
 	"rmqbench/report"
 	"rmqbench/report/compare"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
 )

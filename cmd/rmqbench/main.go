@@ -26,8 +26,8 @@ import (
 	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/spool"
-	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/workloads/runner"
 )
 

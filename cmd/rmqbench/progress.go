@@ -7,9 +7,9 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/spool"
-	"rmqbench/internal/tty"
 	"rmqbench/report"
 	"rmqbench/report/live"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 	"rmqbench/results/export"
 	"rmqbench/workloads/runner"

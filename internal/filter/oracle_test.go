@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/internal/profilestest"
+	"rmqbench/profiles/profilestest"
 )
 
 // oracle runs testdata/oracle/FilterOracle.java on lines.

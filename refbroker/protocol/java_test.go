@@ -21,8 +21,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"rmqbench/internal/fastjson"
-	"rmqbench/internal/profilestest"
 	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/profilestest"
 	"rmqbench/refbroker/protocol"
 )
 

@@ -3,7 +3,7 @@ package capacity
 import (
 	"testing"
 
-	"rmqbench/internal/reporttest"
+	"rmqbench/report/reporttest"
 	"rmqbench/results"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"rmqbench/internal/reporttest"
 	"rmqbench/report/internal/chart"
+	"rmqbench/report/reporttest"
 	"rmqbench/results"
 )
 

@@ -16,12 +16,12 @@ import (
 	"github.com/agnivade/levenshtein"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/stats"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // ErrTooFewRuns reports a comparison of fewer than two runs.

@@ -13,14 +13,14 @@ import (
 	"testing"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/reporttest"
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/internal/stats"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // testRun is one run of a comparison: a short synthetic run, and what is different

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/internal/stats"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // Summary returns at most 30 lines about the comparison, for a terminal. They begin with result, unless that is

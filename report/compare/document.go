@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/internal/stats"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 func (c *Comparison) newDocument() *doc.Document {

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/internal/reporttest"
-	"rmqbench/internal/tty"
 	"rmqbench/report"
 	"rmqbench/report/internal/timeline"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/internal/reporttest"
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/internal/tty"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -3,7 +3,7 @@ package compare
 import (
 	"testing"
 
-	"rmqbench/internal/reporttest"
+	"rmqbench/report/reporttest"
 )
 
 func TestMain(m *testing.M) { reporttest.Main(m) }

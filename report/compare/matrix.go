@@ -6,11 +6,11 @@ import (
 	"math"
 	"slices"
 
-	"rmqbench/internal/stats"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // matrixAxes returns the dimensions for the rows and the columns of a matrix. ok is false if the variants differ in

@@ -4,9 +4,9 @@ import (
 	"math"
 	"strings"
 
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
+	"rmqbench/report/tty"
 )
 
 // Table is rows of cells, the headings first, for comparisons that are not made of runs. It is written like the

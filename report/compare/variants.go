@@ -12,12 +12,12 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/setting"
-	"rmqbench/internal/stats"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // dimension is a property in which variants may differ.

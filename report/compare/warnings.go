@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/stats"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 func (c *Comparison) collectWarnings(all []*timeline.Timeline) {

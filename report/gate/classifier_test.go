@@ -13,9 +13,9 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/internal/reporttest"
-	"rmqbench/internal/stats"
+	"rmqbench/report/reporttest"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // simulation generates series from the noise of real runs (testdata/noise.json: steady.yaml against go-single

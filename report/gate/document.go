@@ -11,13 +11,13 @@ import (
 
 	"gonum.org/v1/plot/plotter"
 
-	"rmqbench/internal/stats"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // Text returns at most 30 lines about the decision, for a terminal.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/internal/reporttest"
-	"rmqbench/internal/tty"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

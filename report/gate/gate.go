@@ -14,10 +14,10 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/stats"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // Options configure a gate. docs/reference/gate.md gives the rates of false alarms and misses for the zero value.

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/reporttest"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

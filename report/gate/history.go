@@ -14,13 +14,13 @@ import (
 	"gonum.org/v1/plot/plotter"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/stats"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // HistorySchema names the format that History.JSON writes.

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/reporttest"
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/internal/reporttest"
-	"rmqbench/internal/stats"
-	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
+	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 var (

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/stats"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // The elements of a JUnit file as Jenkins, GitLab and others read it. There is no

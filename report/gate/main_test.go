@@ -3,7 +3,7 @@ package gate
 import (
 	"testing"
 
-	"rmqbench/internal/reporttest"
+	"rmqbench/report/reporttest"
 )
 
 func TestMain(m *testing.M) { reporttest.Main(m) }

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/internal/reporttest"
+	"rmqbench/report/reporttest"
 	"rmqbench/results"
 	"rmqbench/results/export"
 )

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

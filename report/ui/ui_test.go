@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/reporttest"
+	"rmqbench/report/reporttest"
 	"rmqbench/results"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"rmqbench/internal/reporttest"
 	"rmqbench/report/capacity"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
 )
 
 // TestPages opens each kind of page from its file, as users do.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"rmqbench/internal/closedloop"
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
+	"rmqbench/workloads/closedloop"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )

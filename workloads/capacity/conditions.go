@@ -8,7 +8,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )

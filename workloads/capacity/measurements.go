@@ -10,7 +10,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/analysis/judge"
 )
 
 // This file copies from the records of runs what the result, the plan and the report need.

@@ -11,7 +11,7 @@ import (
 
 	"rmqbench/internal/bug"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/load"
 )
 

@@ -3,7 +3,7 @@ package runner
 import (
 	"rmqbench/internal/bug"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/diagnosis"
+	"rmqbench/workloads/internal/analysis/diagnosis"
 	"rmqbench/workloads/internal/ledger"
 )
 

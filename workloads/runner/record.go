@@ -16,7 +16,7 @@ import (
 	"rmqbench/internal/spool"
 	"rmqbench/results"
 	"rmqbench/workloads/calibrate"
-	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/session"
 	"rmqbench/workloads/internal/usage"

@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"rmqbench/internal/eventually"
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/statictopic"
 )
 
 func (p *connectedBroker) isMaster() bool { return p.b.role.IsMaster() }

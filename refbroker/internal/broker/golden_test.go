@@ -13,11 +13,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/internal/fastjson"
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/statictopic"
 )
 
 // testdata/java-config holds the config directories of two Java brokers, one of them with enableLmq.

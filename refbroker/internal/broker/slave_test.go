@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"rmqbench/internal/eventually"
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -21,6 +20,7 @@ import (
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/statictopic"
 )
 
 // TestSlave follows topics, groups, messages and offsets to a slave, which is

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"rmqbench/internal/eventually"
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -23,6 +22,7 @@ import (
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
 )
 
 // pair is two brokers with a static topic T.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"rmqbench/internal/eventually"
-	"rmqbench/internal/profilestest"
+	"rmqbench/profiles/profilestest"
 	"rmqbench/refbroker/internal/store/storetest"
 )
 

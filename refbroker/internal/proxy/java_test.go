@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/profilestest"
 	"rmqbench/profiles"
 	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/profilestest"
 )
 
 // javaCluster starts a name server and a broker of Apache RocketMQ, and returns their

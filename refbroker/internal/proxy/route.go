@@ -17,10 +17,10 @@ import (
 	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/protobuf/proto"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
 )
 
 // queueTarget is a queue of a topic, with the address of its broker. Queue -1 means any queue of the broker.

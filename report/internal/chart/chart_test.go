@@ -12,7 +12,7 @@ import (
 	"gonum.org/v1/plot/vg/draw"
 	"gonum.org/v1/plot/vg/vgsvg"
 
-	"rmqbench/internal/reporttest"
+	"rmqbench/report/reporttest"
 )
 
 func TestRateScale(t *testing.T) {

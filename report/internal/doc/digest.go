@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 )
 
 // DigestLines is the most lines that a Digest takes on a terminal.

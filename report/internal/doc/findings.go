@@ -1,7 +1,7 @@
 package doc
 
 import (
-	"rmqbench/internal/tty"
+	"rmqbench/report/tty"
 )
 
 // Findings adds a block of findings. The first is always shown in full. The others lose their facts only after all

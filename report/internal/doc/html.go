@@ -15,9 +15,9 @@ import (
 	"unicode"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

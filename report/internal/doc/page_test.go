@@ -8,9 +8,9 @@ import (
 
 	"gonum.org/v1/plot/plotter"
 
-	"rmqbench/internal/reporttest"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
 	"rmqbench/results"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

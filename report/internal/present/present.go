@@ -15,12 +15,12 @@ import (
 	"unicode"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/internal/stats"
-	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // RunTitle returns a title such as "flashsale against go-single".

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/internal/stats"
 	"rmqbench/report/compare"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 	"rmqbench/test/tools/bench/internal/features"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rmqbench/internal/closedloop"
-	"rmqbench/internal/sysmon"
 	"rmqbench/refbroker/admin"
 	"rmqbench/report/locale"
+	"rmqbench/workloads/closedloop"
+	"rmqbench/workloads/sysmon"
 )
 
 // hugeStage is one experiment on each broker: it stores a backlog whose log is larger than the machine's memory, drains

@@ -12,10 +12,10 @@ import (
 	"syscall"
 	"time"
 
-	"rmqbench/internal/closedloop"
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
+	"rmqbench/workloads/closedloop"
 	"rmqbench/workloads/runner"
 )
 

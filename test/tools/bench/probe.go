@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"rmqbench/internal/closedloop"
 	"rmqbench/results"
 	"rmqbench/workloads/calibrate"
+	"rmqbench/workloads/closedloop"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/language"
 )

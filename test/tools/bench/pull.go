@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"rmqbench/internal/sysmon"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/workloads/sysmon"
 )
 
 // backlogStage has files of 64 MiB, because recovery reads the last three at startup.

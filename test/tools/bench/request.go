@@ -8,10 +8,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"rmqbench/internal/closedloop"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/workloads/closedloop"
 )
 
 // requestLoop is a closed loop of requests without a driver, one at a time, on connections of its own.

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/text/language"
 	"golang.org/x/text/message"
 
-	"rmqbench/internal/stats"
 	"rmqbench/report/compare"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/stats"
 )
 
 // line is the result of a row: the samples of each target, by name.

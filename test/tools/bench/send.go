@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strconv"
 
-	"rmqbench/internal/closedloop"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/workloads/closedloop"
 	"rmqbench/workloads/driver"
 )
 

@@ -9,13 +9,13 @@ import (
 	"syscall"
 	"time"
 
-	"rmqbench/internal/sysmon"
 	"rmqbench/profiles"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/sysmon"
 )
 
 const (

@@ -1,7 +1,7 @@
 // Command mutate disables each condition of a package in turn, and reports those without which the package's tests still
 // pass. Such a condition is either untested or unnecessary.
 //
-//	go run ./test/tools/mutate ./workloads/internal/judge
+//	go run ./test/tools/mutate ./workloads/internal/analysis/judge
 //
 // To disable the condition of an if statement or of a case is to make it false. To disable an operand of && or || is to give
 // it the value with which the other operand decides.

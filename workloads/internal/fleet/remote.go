@@ -14,8 +14,8 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/access"
+	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/build"
-	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/internal/usage"
 )

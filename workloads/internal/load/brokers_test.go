@@ -11,7 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/analysis/judge"
 )
 
 // twoBrokers is a target whose odd messages go to broker-b, which takes 20 ms longer and rejects every tenth of them.

@@ -10,7 +10,7 @@ import (
 
 	"rmqbench/internal/bug"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/load/internal/accounting"
+	"rmqbench/workloads/internal/load/accounting"
 )
 
 func TestRunCleansUpAfterPanic(t *testing.T) {

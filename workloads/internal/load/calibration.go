@@ -8,8 +8,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/ledger"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/recorder"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/recorder"
 )
 
 // SleepLateness sleeps n times for d as pacers do, on a dedicated thread. It returns how late each sleep ended,

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/clock"
 )
 
 // The bound is far above the clock's real precision, because other processes share the machine.

@@ -10,9 +10,9 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/judge"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/probe"
+	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/probe"
 	"rmqbench/workloads/internal/payload"
 )
 

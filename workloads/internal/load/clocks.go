@@ -8,9 +8,9 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/generator"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/generator"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 const clockRounds = 8 // round trips for each comparison with a generator's clock

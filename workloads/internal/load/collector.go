@@ -13,14 +13,14 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/ledger"
-	"rmqbench/workloads/internal/load/internal/accounting"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/lag"
-	"rmqbench/workloads/internal/load/internal/observation"
-	"rmqbench/workloads/internal/load/internal/recorder"
-	"rmqbench/workloads/internal/load/internal/search"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/lag"
+	"rmqbench/workloads/internal/load/observation"
+	"rmqbench/workloads/internal/load/recorder"
+	"rmqbench/workloads/internal/load/search"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/drivers/rocketmq"
 	"rmqbench/workloads/internal/ledger"
-	"rmqbench/workloads/internal/load/internal/recorder"
+	"rmqbench/workloads/internal/load/recorder"
 )
 
 // TestLedgerSaveDelay: a ledger that takes long to write is written less often.

@@ -5,8 +5,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 // backlogReader finds the backlog of a run without producers, which cannot derive its backlog from acknowledgements. It

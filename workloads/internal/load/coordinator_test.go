@@ -18,7 +18,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/rpc"
 )

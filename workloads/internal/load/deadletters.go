@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 const (

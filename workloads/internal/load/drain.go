@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/load/internal/accounting"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/generator"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/generator"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 const (

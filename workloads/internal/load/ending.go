@@ -8,8 +8,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/workloads/internal/judge"
-	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/load/clock"
 )
 
 // ending stops a run, and records why. It is safe for concurrent use.

@@ -6,8 +6,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/accounting"
-	"rmqbench/workloads/internal/load/internal/recorder"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/recorder"
 )
 
 // maxFeedKinds bounds the lines of the feed in a second. Errors of further kinds are only counted.

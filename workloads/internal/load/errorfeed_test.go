@@ -13,7 +13,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/recorder"
+	"rmqbench/workloads/internal/load/recorder"
 )
 
 func TestShowErrors(t *testing.T) {

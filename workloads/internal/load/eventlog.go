@@ -8,7 +8,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/clock"
 )
 
 // eventLog runs the events of a run and records their results. It is safe for concurrent use.

@@ -8,12 +8,12 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/judge"
-	"rmqbench/workloads/internal/load/internal/accounting"
-	"rmqbench/workloads/internal/load/internal/failover"
-	"rmqbench/workloads/internal/load/internal/outage"
-	"rmqbench/workloads/internal/load/internal/probe"
-	"rmqbench/workloads/internal/load/internal/readback"
+	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/failover"
+	"rmqbench/workloads/internal/load/outage"
+	"rmqbench/workloads/internal/load/probe"
+	"rmqbench/workloads/internal/load/readback"
 )
 
 // gatherEvidence finds out what has become of the remaining messages and whether the brokers still serve, and returns the

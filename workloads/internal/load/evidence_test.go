@@ -17,7 +17,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/failover"
+	"rmqbench/workloads/internal/load/failover"
 )
 
 // readingAdmin is an admin client that can read the target's topics back.

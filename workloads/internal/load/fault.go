@@ -15,11 +15,11 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/ledger"
-	"rmqbench/workloads/internal/load/internal/accounting"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/failover"
-	"rmqbench/workloads/internal/load/internal/layout"
-	"rmqbench/workloads/internal/load/internal/outage"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/failover"
+	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/load/outage"
 	"rmqbench/workloads/internal/resources"
 )
 

@@ -18,8 +18,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/failover"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/failover"
 )
 
 // fakeCluster is a cluster of which the roles are known, unless there is an error.

@@ -7,8 +7,8 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/workloads/internal/load/internal/generator"
-	"rmqbench/workloads/internal/load/internal/observation"
+	"rmqbench/workloads/internal/load/generator"
+	"rmqbench/workloads/internal/load/observation"
 	"rmqbench/workloads/internal/rpc"
 )
 

@@ -3,7 +3,7 @@ package load
 import (
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/load/internal/observation"
+	"rmqbench/workloads/internal/load/observation"
 )
 
 // A group gives each message to one member, so whatever a run consumes is lost to the group's other users. A group is

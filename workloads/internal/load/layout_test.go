@@ -9,7 +9,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/drivers/rocketmq"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 // contains is a filter that looks for a text among the properties.

@@ -11,7 +11,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/clock"
 )
 
 // liveLog has what the next interval reports besides its measurements: new events, and the state of the nodes.

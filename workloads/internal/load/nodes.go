@@ -5,7 +5,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
-	"rmqbench/workloads/internal/load/internal/failover"
+	"rmqbench/workloads/internal/load/failover"
 )
 
 // nodeList returns the current nodes of the target; see Config.Nodes.

@@ -9,8 +9,8 @@ import (
 	"rmqbench/internal/spool"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/ledger"
-	"rmqbench/workloads/internal/load/internal/accounting"
-	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/clock"
 )
 
 const (

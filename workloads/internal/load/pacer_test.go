@@ -11,7 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/probe"
+	"rmqbench/workloads/internal/load/probe"
 )
 
 // copier is a target that copies what it is given before Send returns.

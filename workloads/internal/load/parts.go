@@ -2,14 +2,14 @@ package load
 
 import (
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/judge"
-	"rmqbench/workloads/internal/load/internal/accounting"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/generator"
-	"rmqbench/workloads/internal/load/internal/layout"
-	"rmqbench/workloads/internal/load/internal/probe"
-	"rmqbench/workloads/internal/load/internal/provision"
-	"rmqbench/workloads/internal/load/internal/readback"
+	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/generator"
+	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/load/probe"
+	"rmqbench/workloads/internal/load/provision"
+	"rmqbench/workloads/internal/load/readback"
 	"rmqbench/workloads/internal/resources"
 )
 

@@ -7,8 +7,8 @@ import (
 	"rmqbench/internal/setting"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/judge"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 // PossibleMetrics lists the metrics that a run of the plan can have, without their values. It includes metrics

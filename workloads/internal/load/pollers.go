@@ -11,13 +11,13 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"rmqbench/internal/sysmon"
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/sysmon"
 )
 
 // samplers observe the target during the load, for the timeline.

@@ -10,7 +10,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/resources"
 )
 

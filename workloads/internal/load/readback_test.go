@@ -14,7 +14,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/ledger"
-	"rmqbench/workloads/internal/load/internal/generator"
+	"rmqbench/workloads/internal/load/generator"
 	"rmqbench/workloads/internal/payload"
 )
 

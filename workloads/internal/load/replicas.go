@@ -7,8 +7,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
-	"rmqbench/workloads/internal/load/internal/clock"
-	"rmqbench/workloads/internal/load/internal/failover"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/failover"
 )
 
 const (

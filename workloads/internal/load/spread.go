@@ -7,7 +7,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 // startClients starts the members and the producers. It returns when the members own their queues and have consumed what was

@@ -6,7 +6,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 // adminConcurrency bounds the admin requests in flight for the topics of a count.

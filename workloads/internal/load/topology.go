@@ -7,8 +7,8 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/diagnosis"
-	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/analysis/diagnosis"
+	"rmqbench/workloads/internal/load/layout"
 )
 
 // EvidenceSource collects evidence for the diagnosis from the nodes of the target.

@@ -23,7 +23,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/access"
-	"rmqbench/workloads/internal/diagnosis"
+	"rmqbench/workloads/internal/analysis/diagnosis"
 	"rmqbench/workloads/internal/inforce"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/resources"

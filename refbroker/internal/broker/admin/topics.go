@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
 )
 
 // updateTopic handles UPDATE_AND_CREATE_TOPIC. It responds when the name servers know the

@@ -5,10 +5,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/jsonfile"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/statictopic"
 )
 
 // Requests name the logical queues of a static topic, whose offsets are valid across the cluster. Handlers translate logical

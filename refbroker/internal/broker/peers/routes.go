@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/statictopic"
 )
 
 // Routes caches the queues of topics on all brokers, and the addresses of other masters. A standalone broker

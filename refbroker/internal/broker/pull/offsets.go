@@ -3,10 +3,10 @@ package pull
 import (
 	"strings"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
 )
 
 // updateConsumerOffset handles UPDATE_CONSUMER_OFFSET.

@@ -5,12 +5,12 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
 )
 
 // Values of PullMessageResponseHeader.ForbiddenType.

@@ -7,11 +7,11 @@ import (
 	"math"
 	"time"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/broker/peers"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
 )
 
 // toPart directs a pull from a logical queue to the part that has its offset.

@@ -7,7 +7,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/broker/peers"
 	"rmqbench/refbroker/internal/broker/put"
@@ -15,6 +14,7 @@ import (
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/refbroker/statictopic"
 )
 
 // admitQueue returns an error if the message would add a queue, or a light message queue, for

@@ -10,15 +10,15 @@ type defect struct {
 
 const (
 	inLoad       = "workloads/internal/load"
-	inAccounting = "workloads/internal/load/internal/accounting"
-	inGenerator  = "workloads/internal/load/internal/generator"
-	inRecorder   = "workloads/internal/load/internal/recorder"
-	inOutage     = "workloads/internal/load/internal/outage"
-	inFailover   = "workloads/internal/load/internal/failover"
-	inLayout     = "workloads/internal/load/internal/layout"
+	inAccounting = "workloads/internal/load/accounting"
+	inGenerator  = "workloads/internal/load/generator"
+	inRecorder   = "workloads/internal/load/recorder"
+	inOutage     = "workloads/internal/load/outage"
+	inFailover   = "workloads/internal/load/failover"
+	inLayout     = "workloads/internal/load/layout"
 	inLedger     = "workloads/internal/ledger"
 	inFlow       = "workloads/internal/flow"
-	inJudge      = "workloads/internal/judge"
+	inJudge      = "workloads/internal/analysis/judge"
 )
 
 var defects = []defect{

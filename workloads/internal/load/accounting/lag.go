@@ -1,0 +1,116 @@
+package accounting
+
+import (
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/internal/load/lag"
+)
+
+// lagState follows how well each group keeps up, both the plan's consumer groups and its watched groups.
+type lagState struct {
+	ofLedger  []*lag.Tracker                // by consumer group; nil for a group whose messages the ledger does not count
+	ofOffsets map[string]*lag.OffsetTracker // by the name in the plan
+	maxLags   map[string]map[string]int64   // by phase and group: the highest of results.Point.Lag
+}
+
+func newLagState(cfg Config) lagState {
+	s := lagState{ofOffsets: map[string]*lag.OffsetTracker{}, maxLags: map[string]map[string]int64{}}
+	for _, c := range cfg.Layout.Plan.Consumers {
+		var tracker *lag.Tracker
+		if c.Match == nil && !cfg.Unknown.Backlog {
+			tracker = lag.NewTracker(cfg.Timeline, len(cfg.Timeline.Phases))
+		}
+		s.ofLedger = append(s.ofLedger, tracker)
+	}
+	return s
+}
+
+// TrackOffsets begins to follow a group through its offsets, and must precede Start. poll and client are as in
+// lag.NewOffsetTracker.
+func (a *Aggregator) TrackOffsets(group string, poll time.Duration, client lag.Client) {
+	a.lags.ofOffsets[group] = lag.NewOffsetTracker(a.timeline, len(a.timeline.Phases), poll, client)
+	if a.plan.Search != nil {
+		a.followForSearch(group)
+	}
+}
+
+// OffsetsOf returns the tracker that TrackOffsets has made, to which the coordinator adds what it reads.
+func (a *Aggregator) OffsetsOf(group string) *lag.OffsetTracker { return a.lags.ofOffsets[group] }
+
+// trackBacklogs passes the backlogs of a round on to the trackers of their groups.
+func (a *Aggregator) trackBacklogs(s backlogSample) {
+	for i, g := range s.groups {
+		sample := lag.Sample{
+			At:       s.at,
+			Arrived:  float64(g.received + g.backlog),
+			Consumed: float64(g.received),
+			Backlog:  float64(g.backlog),
+		}
+		if a.ConsumingSince(i, s.at) <= s.at {
+			sample.Members = a.groups[i].members
+		}
+
+		if tracker := a.lags.ofLedger[i]; tracker != nil {
+			tracker.Add(sample)
+		}
+	}
+}
+
+// addLags adds the watched groups to the point of an interval that ends at end, and keeps the highest lags of its phase.
+func (a *Aggregator) addLags(p *results.Point, end time.Duration) {
+	if len(a.plan.Watched) > 0 {
+		p.Watched = map[string]results.WatchPoint{}
+	}
+
+	for _, w := range a.plan.Watched {
+		point, highest := a.OffsetsOf(w.Name).TakePoint(a.start.Add(end))
+		p.Watched[w.Name] = point
+		p.Lag = results.MaxByKey(p.Lag, map[string]int64{w.Name: highest})
+	}
+
+	a.lags.maxLags[p.Phase] = results.MaxByKey(a.lags.maxLags[p.Phase], p.Lag)
+}
+
+// describeGroups adds the progress of each group to the results of a phase.
+func (a *Aggregator) describeGroups(phase int, out *results.Phase) {
+	for i, c := range a.plan.Consumers {
+		progress := results.GroupProgress{Name: c.Name}
+		if tracker := a.lags.ofLedger[i]; tracker != nil {
+			tracker.Describe(phase, &progress)
+			a.backlogs.phases[phase].describeGroup(i, &progress)
+		}
+		a.addGroup(phase, progress, out)
+	}
+
+	for _, w := range a.plan.Watched {
+		a.addGroup(phase, results.GroupProgress{Name: w.Name, Watched: true}, out)
+	}
+}
+
+// addGroup completes the progress of a group with what the brokers have reported, and adds it to its phase.
+func (a *Aggregator) addGroup(phase int, progress results.GroupProgress, out *results.Phase) {
+	if highest, isSampled := a.lags.maxLags[out.Name][progress.Name]; isSampled && highest >= 0 {
+		progress.MaxLag = &highest
+	}
+	if tracker := a.OffsetsOf(progress.Name); tracker != nil {
+		tracker.Describe(phase, out.Length(), &progress)
+	}
+
+	if isMeasured := progress != (results.GroupProgress{Name: progress.Name}); isMeasured {
+		out.AddGroup(progress)
+	}
+}
+
+// describeGroup is describe for the group with an index.
+func (p *inheritance) describeGroup(group int, out *results.GroupProgress) {
+	if p.groups == nil { // the phase has inherited nothing
+		return
+	}
+
+	var alone results.Phase
+	(&inheritance{groups: p.groups[group : group+1]}).describe(&alone)
+	out.Backlog = alone.Backlog
+	out.CatchUp = alone.CatchUp
+	out.TransitMillis = alone.TransitMillis
+}

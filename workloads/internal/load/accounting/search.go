@@ -1,0 +1,126 @@
+package accounting
+
+import (
+	"slices"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/load/lag"
+	"rmqbench/workloads/internal/load/recorder"
+	"rmqbench/workloads/internal/load/search"
+)
+
+// searchState is what a run knows about its search, if it has one.
+type searchState struct {
+	steps   []results.SearchStep // so far
+	result  *results.Search
+	faults  int
+	watched map[string][]search.QueueState // by group: what no reading has had yet
+}
+
+// followForSearch keeps the states of a group for the next reading, if it is a watched group.
+func (a *Aggregator) followForSearch(group string) {
+	if !slices.ContainsFunc(a.plan.Watched, func(w workloads.WatchedGroup) bool { return w.Name == group }) {
+		return
+	}
+
+	a.OffsetsOf(group).OnSample = func(s lag.Sample) {
+		a.search.watched[group] = append(a.search.watched[group], search.QueueState{At: s.At, Arrived: s.Arrived, Waiting: s.Backlog})
+	}
+}
+
+// AddStep records a step of the search, for the snapshots.
+func (a *Aggregator) AddStep(step results.SearchStep) { a.search.steps = append(a.search.steps, step) }
+
+// EndSearch records the result of the search.
+func (a *Aggregator) EndSearch(result *results.Search) { a.search.result = result }
+
+// Read returns the state of the run for its search, and must follow Collect.
+func (a *Aggregator) Read() search.Reading {
+	r := search.Reading{At: a.now, ByBroker: map[string]search.SendResults{}, Faults: a.search.faults}
+	for broker, t := range a.brokers {
+		switch sends := a.countSends(t); broker {
+		case allBrokers:
+			r.Sends = sends
+		case results.Unattributed:
+		default:
+			r.ByBroker[broker] = sends
+		}
+	}
+
+	var due int64
+	a.due.Each(func(_, group int, n *int64) {
+		due += *n
+		if !a.plan.Producers[group].IsStep {
+			r.Arrivals += *n
+		}
+	})
+
+	addQueue := func(group string, delay time.Duration, arrived, waiting int64) {
+		state := search.QueueState{At: a.now, Arrived: float64(arrived), Waiting: float64(waiting)}
+		r.Queues = append(r.Queues, search.QueueUpdate{Group: group, Delay: delay, States: []search.QueueState{state}})
+	}
+
+	addQueue("", 0, due, due-r.Sends.Ended)
+	for i, g := range a.backlogs.latest().groups {
+		c := &a.plan.Consumers[i]
+		if a.lags.ofLedger[i] != nil {
+			addQueue(c.Name, a.plan.SearchDelayOf(c.Topic), g.received+g.backlog, g.backlog)
+		}
+	}
+
+	for _, w := range a.plan.Watched {
+		r.Queues = append(r.Queues, search.QueueUpdate{
+			Group:     w.Name,
+			IsService: a.plan.LoadsApplication(),
+			Filters:   a.OffsetsOf(w.Name).Client().Filters,
+			States:    a.search.watched[w.Name],
+		})
+	}
+	clear(a.search.watched)
+	return r
+}
+
+func (a *Aggregator) countSends(of *tallies) (sends search.SendResults) {
+	of.totals.Each(func(_, stream int, t *recorder.Tally) {
+		if t.Used && stream < len(a.plan.Producers) {
+			sends.Ended += t.Ended()
+			sends.Failed += t.Errors()
+		}
+	})
+	return sends
+}
+
+// LatenessIn returns how late the generators have been in a phase, up to the last Collect.
+func (a *Aggregator) LatenessIn(phase int) results.Latency {
+	return recorder.SumTallies(a.totals().Phase(phase)).Hist[recorder.Lateness].Latency(0)
+}
+
+// EvaluateSoFar evaluates a threshold on an operation or on the lag in a phase that has begun, whichever phase the threshold
+// names. Messages that are still on their way do not count.
+func (a *Aggregator) EvaluateSoFar(phase int, t workloads.Threshold) results.Threshold {
+	t.Phase = a.timeline.Phases[phase].Name
+	t.Window = 0
+
+	if t.Op == "" {
+		sofar := results.Phase{Name: t.Phase, StartMillis: a.timeline.From(phase).Milliseconds(), EndMillis: a.now.Milliseconds()}
+		a.describeGroups(phase, &sofar)
+		partial := judge.Case{Plan: a.plan, Run: &results.Run{Phases: []results.Phase{sofar}}}
+		return partial.Threshold(t)
+	}
+
+	w := a.newWindow(t)
+	for _, broker := range a.brokerNames() {
+		if broker != t.Broker {
+			continue
+		}
+
+		tallies := a.brokers[broker].totals.Phase(phase)
+		for stream := range tallies {
+			w.addTally(phase, stream, broker, &tallies[stream])
+		}
+	}
+	return w.viewUntil(a.now).Evaluate(t)
+}
