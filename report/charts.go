@@ -125,6 +125,7 @@ func (g runReport) newCharts() []*chart.Chart {
 	return chart.NonNil(slices.Concat([]*chart.Chart{
 		g.latencyChart("latency", l.Sprintf("Send latency over time, from the intended time"), chart.Send, g.Send),
 		g.rateChart(),
+		g.availabilityChart(),
 		breakdownChart(l, &g.Run.Diagnosis),
 		g.latencyChart("end-to-end", l.Sprintf("End-to-end latency over time, intended send to consumer"), chart.Receive, g.Receive),
 		g.lagChart(),
@@ -233,7 +234,7 @@ func (g runReport) newTimeChart(name, title string, about int, series ...chart.S
 		Title:    title,
 		Series:   series,
 		Bands:    g.Bands(),
-		Markers:  g.newMarkers(outages),
+		Markers:  g.newMarkers(outages, false),
 		Shades:   g.outageShades(who, outages),
 		Rejected: g.rejectedBands(),
 	}

@@ -43,7 +43,7 @@ type Conclusion struct {
 //
 // An outage always comes first. Otherwise, what was done on purpose comes before its side effects: a fault before the
 // backlog that it causes, and a closed loop before the backlog of consumers that cannot follow it. A restart without an
-// outage is routine, and leads only on its own.
+// outage is routine, and leads only on its own. So does the wait for a rebalance or a rewind.
 func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	run := &rec.Run
 	add := func(applies bool, conclusion func(locale.Language, *results.Run) Conclusion) {
@@ -52,7 +52,7 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 		}
 	}
 
-	hasOutage := len(run.Outages) > 0
+	hasOutage := slices.ContainsFunc(run.Outages, func(o results.Outage) bool { return !o.IsDueToPlan() })
 	isInjected := func(f results.Fault) bool { return f.Action != results.Died }
 	faulted := len(run.OutageTotals) > 0 && slices.ContainsFunc(run.Faults, isInjected)
 	failure := faulted && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action != "restart" })
@@ -70,7 +70,7 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	add(watched != nil, keepingUpConclusion)
 	add(stopped, backlogConclusion)
 	add(run.Coverage("", results.KindOutOfOrder) == results.Checked, orderConclusion)
-	add(faulted && !leads, outageConclusion)
+	add((faulted || len(run.Outages) > 0) && !leads, outageConclusion)
 	add(closedLoop != nil, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)
 	add(delayed && !immediate, latenessConclusion)
@@ -82,13 +82,12 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 
 // outageConclusion begins with the clients that had the worst outage.
 func outageConclusion(l locale.Language, run *results.Run) Conclusion {
-	noticed := &results.Run{Outages: clientOutages(run)}
 	c := Conclusion{Question: QuestionOutage, Headlines: []Headline{
-		outageHeadline(l, run, noticed, l.Sprintf("Outage for producers"), results.Producers),
-		outageHeadline(l, run, noticed, l.Sprintf("Outage for consumers"), results.Consumers),
+		outageHeadline(l, run, l.Sprintf("Outage for producers"), results.Producers),
+		outageHeadline(l, run, l.Sprintf("Outage for consumers"), results.Consumers),
 	}}
 
-	if worst := noticed.WorstOutage(func(results.Outage) bool { return true }); worst != nil {
+	if worst := run.WorstOutage(func(results.Outage) bool { return true }); worst != nil {
 		c.Value = float64(worst.Millis) * 1000
 		if worst.Clients == results.Consumers {
 			slices.Reverse(c.Headlines)
@@ -97,13 +96,11 @@ func outageConclusion(l locale.Language, run *results.Run) Conclusion {
 	return c
 }
 
-// outageHeadline describes the worst outage of some clients, among the outages of noticed.
-func outageHeadline(l locale.Language, run, noticed *results.Run, label, clients string) Headline {
+// outageHeadline describes the worst outage of some clients.
+func outageHeadline(l locale.Language, run *results.Run, label, clients string) Headline {
 	var count int64
-	o := noticed.WorstOutage(func(o results.Outage) bool {
-		// The longest outage of a client already stands for this one; see clientOutages.
-		isListedTwice := o.Unrecovered && rangeOf(run, o).MaxMillis > 0
-		if o.Clients == clients && !isListedTwice {
+	o := run.WorstOutage(func(o results.Outage) bool {
+		if o.Clients == clients {
 			count++
 		}
 		return o.Clients == clients
@@ -113,9 +110,9 @@ func outageHeadline(l locale.Language, run, noticed *results.Run, label, clients
 	}
 
 	h := Headline{Label: label, Value: o.Length(), Bad: o.Open}
-	h.Note = l.Sprintf("%s, from %s on", l.Message(o.BrokerName()), doc.Millis(o.AtMillis))
-	if f := run.FaultOf(*o); f != nil {
-		h.Note = present.FaultName(l, f)
+	h.Note = l.Sprintf("%s, from %s on", outagePlace(l, *o), doc.Millis(o.AtMillis))
+	if run.FaultOf(*o) != nil {
+		h.Note = outageEvents(l, run, *o)
 	}
 
 	if len(run.Outages) == results.MaxOutages { // the list has only the longest
@@ -128,31 +125,25 @@ func outageHeadline(l locale.Language, run, noticed *results.Run, label, clients
 	if share, ok := clusterShare(run, *o); ok && !o.Open {
 		h.Note = l.Sprintf("cluster %s + client %s; %s", doc.Millis(share), doc.Millis(o.Millis-share), h.Note)
 	}
-	if r := rangeOf(run, *o); r.Clients > 1 {
-		h.Note = l.Sprintf("%s; %s", describeRange(l, r), h.Note)
+	if r := o.Gaps; r.Paths > 1 {
+		h.Note = l.Sprintf("longest of %d gaps, median %s, shortest %s; %s",
+			r.Paths, lengthCell(r.Median()), lengthCell(r.Shortest()), h.Note)
 	}
 	return h
 }
 
 // noOutageHeadline says why there is no outage to show for some clients.
 func noOutageHeadline(l locale.Language, run *results.Run, label, clients string) Headline {
-	totals, measured := run.OutageTotals[clients]
-	ofBroker := run.WorstOutage(func(o results.Outage) bool { return o.Clients == clients })
-
-	h := Headline{Label: label, Value: l.Sprintf("none")}
-	switch {
-	case ofBroker != nil && clients == results.Producers:
-		h.Note = l.Sprintf("no send failed or hung, although %s was out for %s", l.Message(ofBroker.BrokerName()), ofBroker.Length())
-	case ofBroker != nil:
-		h.Note = l.Sprintf("no consumer waited for a message, although %s was out for %s", l.Message(ofBroker.BrokerName()),
-			ofBroker.Length())
-	case measured:
-		h.Note = l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))
-	default:
-		h.Value = l.Sprintf("not measured")
-		h.Note = explainUnmeasuredOutage(l, run, clients)
+	totals, isMeasured := run.OutageTotals[clients]
+	if !isMeasured {
+		return Headline{Label: label, Value: l.Sprintf("not measured"), Note: explainUnmeasuredOutage(l, run, clients)}
 	}
-	return h
+
+	note := l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))
+	if clients == results.Consumers && len(run.Outages) > 0 {
+		note = l.Sprintf("no acknowledged message had to wait")
+	}
+	return Headline{Label: label, Value: l.Sprintf("none"), Note: note}
 }
 
 func explainUnmeasuredOutage(l locale.Language, run *results.Run, clients string) string {
@@ -162,7 +153,7 @@ func explainUnmeasuredOutage(l locale.Language, run *results.Run, clients string
 	case clients == results.Consumers && len(run.Ledger.Groups) == 0:
 		return l.Sprintf("the workload has no consumers")
 	}
-	return l.Sprintf("no send waits for an acknowledgement")
+	return l.Sprintf("the run could not see when these clients had work")
 }
 
 func rewindConclusion(l locale.Language, run *results.Run) Conclusion {

@@ -44,15 +44,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	digest.Table(l.Sprintf("Phases"), phaseRows(l, run))
 	digest.Table(l.Sprintf("Steps of the chain"), stepRows(l, run).Ranked(doc.Explanation))
 	digest.Table(l.Sprintf("Watched groups"), watchedRows(l, run))
-
-	ranges := rangeTable(l, run)
-	if len(run.Faults)+len(run.Disruptions) == 1 { // the headlines have the same metrics
-		ranges = ranges.Ranked(doc.Minor)
-	}
-	digest.Table(l.Sprintf("Outage ranges"), ranges)
-
-	others := slices.DeleteFunc(slices.Clone(run.Outages), func(o results.Outage) bool { return isInRangeTable(run, o) })
-	digest.Table(l.Sprintf("Outages"), outageTable(l, run, others).Ranked(doc.Explanation))
+	digest.Table(l.Sprintf("Outages"), outageTable(l, run).Ranked(doc.Explanation))
 	digest.Table(l.Sprintf("Faults"), faultRows(l, run))
 
 	for i := range reasons { // those of a valid run need no advice here
@@ -180,7 +172,7 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 	table := &doc.Table{TextColumns: 1, Head: l.Headings("Fault", "At", "Producers", "Consumers", "Missing")}
 	for i := range run.Faults {
 		f := &run.Faults[i]
-		if labelsOutage(run, f, results.Producers) {
+		if labelsOutage(run, i, results.Producers) {
 			continue
 		}
 		if bad := f.MissingCount > 0 || len(f.Open) > 0 || f.Action == results.Died; bad || len(run.Faults) > 1 {

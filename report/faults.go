@@ -69,9 +69,6 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		}
 	}
 
-	if len(run.Disruptions) == 0 { // their ranges are in outagesSection
-		addRanges(l, run, section)
-	}
 	section.AddTables(missingTable(l, run.Faults), stepsTable(l, run))
 
 	if slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Probed() && len(f.Steps) > 0 }) {

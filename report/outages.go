@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strconv"
+	"strings"
 
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
@@ -39,8 +41,8 @@ func (g runReport) visibleOutages(who string) (all []outage) {
 	return slices.DeleteFunc(all, func(o outage) bool { return o.to <= g.From || o.from >= g.End })
 }
 
-func labelsOutage(run *results.Run, f *results.Fault, clients string) bool {
-	return slices.ContainsFunc(run.Outages, func(o results.Outage) bool { return run.FaultOf(o) == f && o.Clients == clients })
+func labelsOutage(run *results.Run, fault int, clients string) bool {
+	return slices.ContainsFunc(run.Outages, func(o results.Outage) bool { return o.HasFault(fault) && o.Clients == clients })
 }
 
 // clusterShare returns how many milliseconds of an outage were due to the cluster. That is known only for the outage whose
@@ -52,8 +54,7 @@ func clusterShare(run *results.Run, o results.Outage) (millis int64, ok bool) {
 		return 0, false
 	}
 
-	excess := o.Millis - f.Gap[gap]
-	return clusterMillis(f, gap), 0 <= excess && excess <= o.ResolutionMillis
+	return clusterMillis(f, gap), o.Millis == f.Gap[gap]
 }
 
 func outagesSection(l locale.Language, run *results.Run) *doc.Section {
@@ -61,37 +62,135 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 
-	section := &doc.Section{
+	return &doc.Section{
 		ID:     "outages",
 		Title:  l.Sprintf("Outages"),
 		Brief:  true,
-		Tables: []doc.Table{*outageTable(l, run, run.Outages)},
+		Charts: []string{"availability"},
+		Tables: []doc.Table{*outageTable(l, run), *gapTable(l, run)},
 		Lead: []string{
-			l.Sprintf("In an outage, a broker served none of the workload's producers, or delivered nothing to a consumer " +
-				"group that was waiting. Its start and its end are each uncertain by the resolution, which a higher rate " +
-				"improves. Missing messages were acknowledged, and in no queue after the run."),
-			l.Sprintf("An outage that a fault began lasts until the last client is served again. Clients that can use another " +
-				"broker may notice less of it, or nothing."),
+			l.Sprintf("A path is a producer and a broker, or a consumer group and a queue. It has a gap while it has work " +
+				"and makes no progress. An outage is a set of overlapping gaps, and is as long as the longest of them. " +
+				"Missing messages were acknowledged, and in no queue after the run."),
 		},
 	}
-
-	if len(run.Disruptions) > 0 { // the ranges of injected faults are in faultsSection
-		addRanges(l, run, section)
-	}
-	return section
 }
 
-// outageTable lists some outages of a run, the worst first.
-func outageTable(l locale.Language, run *results.Run, outages []results.Outage) *doc.Table {
+// outageTable lists the outages of a run, the worst first.
+func outageTable(l locale.Language, run *results.Run) *doc.Table {
 	table := &doc.Table{
-		Caption:     l.Sprintf("Outages by broker"),
+		Caption:     l.Sprintf("Outages"),
 		TextColumns: 3,
-		Head:        l.Headings("Outage for", "Broker", "Fault", "At", "Duration", "Resolution", "Missing"),
+		Head:        l.Headings("Outage for", "Where", "Events", "At", "Duration", "Missing"),
 	}
-	if len(outages) > maxFaultRows {
-		table.Caption = l.Sprintf("Outages by broker (the worst %d; run.json has more)", maxFaultRows)
+	if len(run.Outages) > maxFaultRows {
+		table.Caption = l.Sprintf("Outages (the worst %d; run.json has more)", maxFaultRows)
 	}
 
+	for _, o := range worstOutages(run.Outages) {
+		hasLoss := o.Missing != nil && *o.Missing > 0
+		table.AddIf(o.Open || hasLoss, outageClients(l, run, o), outagePlace(l, o), cmp.Or(outageEvents(l, run, o), locale.None),
+			doc.Millis(o.AtMillis), lengthCell(o.Millis, o.Open), doc.Optional(o.Missing, doc.Count))
+	}
+	return table
+}
+
+// gapTable has the paths and the messages that each outage has affected.
+func gapTable(l locale.Language, run *results.Run) *doc.Table {
+	table := &doc.Table{
+		Caption:     l.Sprintf("Gaps of the affected paths"),
+		TextColumns: 1,
+		Head:        l.Headings("Outage for", "At", "Paths", "Shortest", "Median", "Longest", "Failed", "Delayed"),
+	}
+
+	for _, o := range worstOutages(run.Outages) {
+		if o.Gaps.Paths == 0 { // the timeline of an unfinished run has only the beginning of this outage
+			continue
+		}
+
+		paths := doc.Int(o.Gaps.Paths).WithText(l.Sprintf("%d of %d", o.Gaps.Paths, o.PathsInUse))
+		table.AddIf(o.Open, outageClients(l, run, o), doc.Millis(o.AtMillis), paths, lengthCell(o.Gaps.Shortest()),
+			lengthCell(o.Gaps.Median()), lengthCell(o.Millis, o.Open), doc.Count(o.Failed), doc.Count(o.Delayed))
+	}
+	return table
+}
+
+// lengthCell returns the length of a gap, as a lower bound if it is open.
+func lengthCell(millis int64, open bool) doc.Cell {
+	return doc.Millis(millis).WithText(results.Outage{Millis: millis, Open: open}.Length())
+}
+
+func outageClients(l locale.Language, run *results.Run, o results.Outage) string {
+	isOfOtherGroup := func(p results.OutagePlace) bool { return p.Group != o.Group }
+	if o.Group == "" || len(run.Ledger.Groups) < 2 || slices.ContainsFunc(o.Places, isOfOtherGroup) {
+		return l.Term(o.Clients)
+	}
+	return l.Sprintf("%s (%s)", l.Term(o.Clients), locale.Clean(o.Group))
+}
+
+// maxNamed is the number of brokers, queues or events that one cell names.
+const maxNamed = 3
+
+// outagePlace names the brokers of an outage, and the queues if only a few of one broker have waited.
+func outagePlace(l locale.Language, o results.Outage) string {
+	brokers := []string{l.Message(o.BrokerName())}
+	var queues []string
+	for _, place := range o.Places {
+		brokers = appendNew(brokers, l.Message(results.Outage{Broker: place.Broker}.BrokerName()))
+		for _, id := range place.Queues {
+			queues = appendNew(queues, strconv.Itoa(id))
+		}
+	}
+
+	switch {
+	case len(brokers) > 1 || len(queues) == 0 || len(queues) > maxNamed:
+		return listFew(l, brokers)
+	case len(queues) == 1:
+		return l.Sprintf("queue %s of %s", queues[0], brokers[0])
+	}
+	return l.Sprintf("queues %s of %s", listFew(l, queues), brokers[0])
+}
+
+// outageEvents names the events of an outage. Injected faults stand for the changes of the route that they cause.
+func outageEvents(l locale.Language, run *results.Run, o results.Outage) string {
+	var injected, observed []string
+	for _, e := range o.Events {
+		switch {
+		case e.Fault != nil && uint(*e.Fault) < uint(len(run.Faults)):
+			injected = appendNew(injected, present.FaultName(l, &run.Faults[*e.Fault]))
+		case e.What == "down":
+			observed = appendNew(observed, l.Sprintf("%s down", locale.Clean(e.Node)))
+		case e.What == "unrouted":
+			observed = appendNew(observed, l.Sprintf("%s not writable", locale.Clean(e.Node)))
+		case e.What == "master":
+			observed = appendNew(observed, l.Sprintf("new master of %s", locale.Clean(e.Node)))
+		default:
+			injected = appendNew(injected, eventName(l, results.Event{What: e.What, Target: e.Node, Group: e.Group}))
+		}
+	}
+
+	if run.FaultOf(o) != nil {
+		return listFew(l, injected)
+	}
+	return listFew(l, append(observed, injected...))
+}
+
+func appendNew(names []string, name string) []string {
+	if slices.Contains(names, name) {
+		return names
+	}
+	return append(names, name)
+}
+
+func listFew(l locale.Language, names []string) string {
+	if len(names) > maxNamed {
+		return l.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
+	}
+	return strings.Join(names, ", ")
+}
+
+// worstOutages returns the outages for which a table has room, the worst first.
+func worstOutages(outages []results.Outage) []results.Outage {
 	worstFirst := slices.SortedStableFunc(slices.Values(outages), func(a, b results.Outage) int {
 		switch {
 		case a.IsWorse(b):
@@ -101,21 +200,7 @@ func outageTable(l locale.Language, run *results.Run, outages []results.Outage) 
 		}
 		return 0
 	})
-	for _, o := range worstFirst[:min(len(worstFirst), maxFaultRows)] {
-		clients := l.Term(o.Clients)
-		if o.Group != "" && len(run.Ledger.Groups) > 1 {
-			clients = l.Sprintf("%s (%s)", clients, locale.Clean(o.Group))
-		}
-
-		fault := locale.None
-		if f := run.FaultOf(o); f != nil {
-			fault = l.Term(f.Action)
-		}
-		hasLoss := o.Missing != nil && *o.Missing > 0
-		table.AddIf(o.Open || hasLoss, clients, l.Message(o.BrokerName()), fault, doc.Millis(o.AtMillis),
-			doc.Millis(o.Millis).WithText(o.Length()), doc.Millis(o.ResolutionMillis), doc.Optional(o.Missing, doc.Count))
-	}
-	return table
+	return worstFirst[:min(len(worstFirst), maxFaultRows)]
 }
 
 // liveEvents yields the events of the timeline, unless the run has its final faults and events.
@@ -220,10 +305,10 @@ func (g runReport) shadeParts(label string, style int, all []outage, part func(o
 
 // newMarkers returns the faults, the returns of their nodes, the recoveries from outages and the events within the
 // charts. If there are many, only the first of each kind is labelled.
-func (g runReport) newMarkers(outages []outage) []chart.Marker {
+func (g runReport) newMarkers(outages []outage, withRoutes bool) []chart.Marker {
 	list := markerList{lang: g.Lang, from: g.From, end: g.End}
 	list.addFaults(&g.Run)
-	list.addEvents(&g.Run)
+	list.addEvents(&g.Run, withRoutes)
 	for event := range g.liveEvents {
 		list.addLiveEvent(event)
 	}
@@ -279,11 +364,11 @@ func returnMillis(run *results.Run, f *results.Fault) int64 {
 	return at
 }
 
-// addEvents adds the events other than faults and changes of the route.
-func (m *markerList) addEvents(run *results.Run) {
+// addEvents adds the events other than faults.
+func (m *markerList) addEvents(run *results.Run, withRoutes bool) {
 	for _, e := range run.Events {
 		isFault := func(f results.Fault) bool { return f.Action == e.What && f.Target == e.Target }
-		if len(m.markers) < maxEvents && e.What != "route" && !slices.ContainsFunc(run.Faults, isFault) {
+		if len(m.markers) < maxEvents && (withRoutes || e.What != "route") && !slices.ContainsFunc(run.Faults, isFault) {
 			m.add(e.What, eventName(m.lang, e), seconds(e.AtMillis))
 		}
 	}

@@ -103,7 +103,7 @@ func problemsSection(l locale.Language, problems []string) *doc.Section {
 var leads = map[Question]struct {
 	charts, sections []string
 }{
-	QuestionOutage:     {[]string{"rate"}, []string{"outages", "faults"}},
+	QuestionOutage:     {[]string{"availability", "rate"}, []string{"outages", "faults"}},
 	QuestionRewind:     {[]string{"rate"}, []string{"events"}},
 	QuestionBacklog:    {[]string{"backlog"}, []string{"catch-up"}},
 	QuestionFlow:       {[]string{"summary", "rate"}, []string{"flow", "processing"}},
@@ -135,6 +135,9 @@ func newDocument(g runReport) *doc.Document {
 		Footer:     l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}
 
+	if len(run.Outages) > 0 && lead.charts[0] != "availability" {
+		document.Charts = slices.Concat(lead.charts[:1], []string{"availability"}, lead.charts[1:])
+	}
 	if present.ReportsOutages(run) {
 		document.Reasons = slices.Insert(document.Reasons, min(1, len(document.Reasons)), present.OutageClient(l, run))
 	}

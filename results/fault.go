@@ -14,14 +14,14 @@ type Fault struct {
 	Target   string `json:"target"` // as the workload names it: a node, or a role
 	AtMillis int64  `json:"atMillis"`
 	// Gap holds how many milliseconds clients were not served, in total and in parts. The totals are server, read, client
-	// and consume. The last two are the longest outages of a single producer and of a single member, or 0 if the fault began
-	// none. The parts, which add up to client, are detect, elect, switch, publish, connect, learn and acknowledge.
+	// and consume. The last two are the worst outages for producers and for consumers that overlap the fault, or
+	// 0. The parts, which add up to client, are detect, elect, switch, publish, connect, learn and acknowledge.
 	Gap map[string]int64 `json:"gap"`
 	// Open names the total gaps that were still open when the observation ended. In Gap, these gaps last until the end of
 	// the observation.
 	Open []string `json:"open,omitempty"`
-	// Ranges has the outages of the individual clients. Its keys are producers and consumers, each present only if such
-	// clients were in use at the time of the fault.
+	// Ranges has the gaps of those two outages. Its keys are producers and consumers, each present only if the
+	// outages of such clients were measured.
 	Ranges map[string]OutageRange `json:"ranges,omitempty"`
 
 	Node      string `json:"node,omitempty"`   // the node into which the fault was injected
@@ -58,8 +58,8 @@ const (
 const (
 	GapServer  = "server"  // for a client that fetches the route and reconnects for every send
 	GapRead    = "read"    // for a new consumer, until it can read what was sent since the fault, or a slave serves it
-	GapClient  = "client"  // the longest outage of a single producer
-	GapConsume = "consume" // the longest outage of a single member
+	GapClient  = "client"  // the outage for producers
+	GapConsume = "consume" // the outage for consumers
 )
 
 // The other values of a fault's ranges. Fault.Length knows them, but they are not in Fault.Gap.
@@ -99,11 +99,11 @@ const (
 	StepSwitched     = "switched"     // the new master acknowledges sends
 	StepPublished    = "published"    // the name servers show the new master
 	StepServed       = "served"       // a new client is served
-	StepLearned      = "learned"      // the producer with the longest outage sends to the new master
+	StepLearned      = "learned"      // the producer with the longest gap sends to the new master
 	StepAcknowledged = "acknowledged" // that producer is served
 	StepReadable     = "readable"     // the gap of a new consumer ends; see GapRead
 	StepSlaveRead    = "slaveRead"    // a slave serves a new consumer while the broker has no master
-	StepConsumed     = "consumed"     // the member with the longest outage is served
+	StepConsumed     = "consumed"     // the queue with the longest gap is served
 	StepLed          = "led"          // the controllers have a new leader
 )
 

@@ -29,7 +29,7 @@ const (
 	LiveElected = "elected" // a node is the new master or controller leader
 	LiveOutage  = "outage"  // clients are not served; a short outage has only LiveServed
 	LiveServed  = "served"  // clients are served again
-	LiveRoute   = "route"   // a broker has left or joined the route
+	LiveRoute   = "route"   // a node is down or up again, or a broker has left or joined the route
 	LiveFinding = "finding" // a change of a route or a group has shown a cause of slowness
 	LiveAction  = "action"  // another event of the workload, such as a rewind
 	LiveFailed  = "failed"  // an event or a fault could not be carried out
@@ -43,11 +43,12 @@ const (
 
 // NodeState is the state of a node during a run.
 type NodeState struct {
-	Name  string `json:"name"`
-	Type  string `json:"type"`            // as Node.Role: broker, namesrv, controller or proxy
-	Role  string `json:"role,omitempty"`  // master, slave, controller leader or controller follower; empty: none or unknown
-	Up    *bool  `json:"up,omitempty"`    // the process runs or, for an external node, is registered; nil: unknown
-	Fault string `json:"fault,omitempty"` // action of the latest fault in effect on the node; a frozen node is up
+	Name   string `json:"name"`
+	Type   string `json:"type"`             // as Node.Role: broker, namesrv, controller or proxy
+	Role   string `json:"role,omitempty"`   // master, slave, controller leader or controller follower; empty: none or unknown
+	Broker string `json:"broker,omitempty"` // of which a master or a slave is a replica
+	Up     *bool  `json:"up,omitempty"`     // the process runs or, for an external node, is registered; nil: unknown
+	Fault  string `json:"fault,omitempty"`  // action of the latest fault in effect on the node; a frozen node is up
 }
 
 // LedgerCounts returns the counts of the ledger so far, without the counts that the run does not measure: sent,

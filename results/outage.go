@@ -1,6 +1,7 @@
 package results
 
 import (
+	"iter"
 	"slices"
 
 	"rmqbench/internal/i18n"
@@ -9,27 +10,28 @@ import (
 // MaxOutages bounds Run.Outages; the longest are kept.
 const MaxOutages = 1000
 
-// Outage is a time in which a broker served none of the workload's producers, or delivered nothing to a consumer group that
-// was waiting. Outages are derived from what the clients observed, regardless of the cause. An outage that has a Fault or a
-// Disruption lasts until the last client is served again, and any other until the first is.
+// Outage is a set of overlapping gaps, for producers or for consumers. A gap is a period in which a path has work and
+// makes no progress, and a path is a producer and a broker, or a consumer group and a queue.
 type Outage struct {
-	Clients  string `json:"clients"`         // producers or consumers
+	Clients string `json:"clients"` // producers or consumers
+
+	// The longest gap gives the outage its broker, its group, its start and its length.
+
 	Broker   string `json:"broker"`          // "unattributed" if the driver does not report the broker
-	Group    string `json:"group,omitempty"` // the consumer group that waited; absent if several groups waited
+	Group    string `json:"group,omitempty"` // absent for producers
 	AtMillis int64  `json:"atMillis"`
 	Millis   int64  `json:"millis"`
-	// ResolutionMillis is the uncertainty of the start and of the end, which is the time in which no client tried the
-	// broker.
-	ResolutionMillis int64 `json:"resolutionMillis"`
-	// ResumedMillis is when the send was called whose acknowledgement ended an outage for producers.
+	// ResumedMillis is when the producer of the longest gap called the send that was acknowledged, or left the broker.
 	ResumedMillis int64 `json:"resumedMillis,omitempty"`
-	Open          bool  `json:"open,omitempty"`  // the end was not observed, so Millis is a lower bound
-	Fault         *int  `json:"fault,omitempty"` // the index in Run.Faults of the fault that began it
-	// Disruption is the index in Run.Disruptions of the disruption to which the outage belongs.
-	Disruption *int `json:"disruption,omitempty"`
-	// Unrecovered is set if the broker never served these clients again, although they had demand. Other open outages
-	// ended while the clients had none.
-	Unrecovered bool `json:"unrecovered,omitempty"`
+	Open          bool  `json:"open,omitempty"` // the end of a gap was not observed, so Millis is a lower bound
+
+	Failed     int64         `json:"failed"`  // messages whose sends failed in the gaps
+	Delayed    int64         `json:"delayed"` // messages that began to wait in the gaps, and did not fail
+	Gaps       OutageRange   `json:"gaps"`
+	PathsInUse int           `json:"pathsInUse"` // by these clients at that time, with or without a gap
+	Places     []OutagePlace `json:"places,omitempty"`
+	Events     []OutageEvent `json:"events,omitempty"` // that overlap the outage, in order
+
 	// Missing counts the messages that were acknowledged before the outage ended, but were in no queue after the run.
 	// Missing is nil for consumers, and if the topics were not read back.
 	Missing *int64 `json:"missing,omitempty"`
@@ -39,37 +41,76 @@ type Outage struct {
 type OutageTotals struct {
 	Count       int64 `json:"count"`
 	MaxMillis   int64 `json:"maxMillis"`
-	TotalMillis int64 `json:"totalMillis"`    // over all brokers
+	TotalMillis int64 `json:"totalMillis"`
 	Open        bool  `json:"open,omitempty"` // the end of at least one outage was not observed
-	LimitMillis int64 `json:"limitMillis"`    // the shortest stall that counted as an outage, at the final rate
+	LimitMillis int64 `json:"limitMillis"`    // the shortest stall that counted as an outage, except at a fault
 }
 
-// Disruption is a fault that a drill has not injected, but inferred from outages that belong together.
-type Disruption struct {
-	AtMillis int64  `json:"atMillis"` // when its first outage began
-	Broker   string `json:"broker"`   // of the outage that was detected first
-	// Ranges has the keys producers and consumers, each provided that such clients were in use.
-	Ranges map[string]OutageRange `json:"ranges,omitempty"`
+// OutagePlace is a part of an outage in which the gaps of one broker and one group overlap.
+type OutagePlace struct {
+	Broker     string `json:"broker"`
+	Group      string `json:"group,omitempty"`  // absent for producers
+	Queues     []int  `json:"queues,omitempty"` // the lowest IDs of the queues that waited, where they are known
+	FromMillis int64  `json:"fromMillis"`
+	ToMillis   int64  `json:"toMillis"`
+	// ServedMillis is when the first of its paths made progress again. It is absent if none did.
+	ServedMillis int64 `json:"servedMillis,omitempty"`
+	Failing      bool  `json:"failing,omitempty"` // sends failed; otherwise the clients only waited
+	Open         bool  `json:"open,omitempty"`
 }
 
-// OutageRange sums up the outages that a fault has caused for the individual producers, or for the individual members of the
-// consumer groups. A client without an outage counts with 0.
+const (
+	// maxListedQueues bounds OutagePlace.Queues. A topic has that many queues on a broker by default.
+	maxListedQueues = 8
+	// maxQueueID excludes the IDs that the ledger gives to the queues of a topic with a count.
+	maxQueueID = 1<<16 - 1
+)
+
+// AddQueue adds an ID to Queues, unless the list is full.
+func (p *OutagePlace) AddQueue(id int) {
+	if i, isListed := slices.BinarySearch(p.Queues, id); !isListed && id <= maxQueueID {
+		p.Queues = slices.Insert(p.Queues, i, id)
+		p.Queues = p.Queues[:min(len(p.Queues), maxListedQueues)]
+	}
+}
+
+// OutageEvent is something that happened to a node or a consumer group during an outage, whoever caused it.
+type OutageEvent struct {
+	AtMillis int64 `json:"atMillis"`
+	// What is the action of a fault or of a step of the plan. Otherwise it is down for a node, unrouted for a broker that
+	// had no writable master, or master for one that got a new master.
+	What  string `json:"what"`
+	Node  string `json:"node,omitempty"` // or broker
+	Group string `json:"group,omitempty"`
+	Fault *int   `json:"fault,omitempty"` // the index in Run.Faults
+}
+
+// Is reports whether the event is the injection of a fault.
+func (e OutageEvent) Is(f *Fault) bool {
+	return e.AtMillis == f.AtMillis && e.Node == f.Node && e.What == f.Action
+}
+
+// OutageRange sums up the longest gap of each path that an outage has affected.
 type OutageRange struct {
-	Clients int `json:"clients"` // that were sending or receiving at the time of the fault
-	// Open counts the clients that were not seen to be served again. They rank as the longest, with lower bounds.
+	Paths int `json:"paths"`
+	// Open counts the paths that were not seen to be served again. They rank as the longest, with lower bounds.
 	Open         int   `json:"open,omitempty"`
 	MinMillis    int64 `json:"minMillis"`
-	MedianMillis int64 `json:"medianMillis"` // of an even number of clients, the longer of the two in the middle
+	MedianMillis int64 `json:"medianMillis"` // of an even number of paths, the longer of the two in the middle
 	MaxMillis    int64 `json:"maxMillis"`
 }
 
-// Shortest returns the shortest outage in milliseconds, and whether that is only a lower bound.
-func (r OutageRange) Shortest() (millis int64, open bool) { return r.MinMillis, r.Open == r.Clients }
+// Shortest returns the shortest gap in milliseconds, and whether that is only a lower bound.
+func (r OutageRange) Shortest() (millis int64, open bool) {
+	return r.MinMillis, r.Open >= max(1, r.Paths)
+}
 
 // Median is like Shortest, for the median.
-func (r OutageRange) Median() (millis int64, open bool) { return r.MedianMillis, 2*r.Open >= r.Clients }
+func (r OutageRange) Median() (millis int64, open bool) {
+	return r.MedianMillis, 2*r.Open >= max(1, r.Paths)
+}
 
-// Longest is like Shortest, for the longest outage.
+// Longest is like Shortest, for the longest gap.
 func (r OutageRange) Longest() (millis int64, open bool) { return r.MaxMillis, r.Open > 0 }
 
 // Plus returns the combined totals of t and o.
@@ -80,45 +121,40 @@ func (t OutageTotals) Plus(o OutageTotals) OutageTotals {
 	}
 }
 
-// EndMillis returns when the outage ended or, if it is open, when it was last observed.
+// EndMillis returns when the longest gap ended or, if it is open, when it was last observed.
 func (o Outage) EndMillis() int64 { return o.AtMillis + o.Millis }
 
-// Overlaps reports whether two outages are of the same clients, and have some time in common.
-func (o Outage) Overlaps(other Outage) bool {
-	return o.Clients == other.Clients && o.AtMillis < other.EndMillis() && other.AtMillis < o.EndMillis()
+// Extent returns when the first gap of the outage began, and when its last gap ended.
+func (o Outage) Extent() (fromMillis, toMillis int64) {
+	fromMillis = o.AtMillis
+	toMillis = o.EndMillis()
+	for _, place := range o.Places {
+		fromMillis = min(fromMillis, place.FromMillis)
+		toMillis = max(toMillis, place.ToMillis)
+	}
+	return fromMillis, toMillis
 }
 
-// Contains reports whether another outage of the same broker and clients begins after o, and ends no later.
-func (o Outage) Contains(other Outage) bool {
-	endsWithin := other.EndMillis() <= o.EndMillis() && (o.Open || !other.Open)
-	return o.Clients == other.Clients && o.Broker == other.Broker && o.AtMillis < other.AtMillis && endsWithin
+// HasFault reports whether the outage overlaps the fault with an index in Run.Faults.
+func (o Outage) HasFault(index int) bool {
+	return slices.ContainsFunc(o.Events, func(e OutageEvent) bool { return e.Fault != nil && *e.Fault == index })
 }
 
-// maxStartSkewMillis is by how much the outages of a client and of a broker may begin apart if they have the same cause.
-const maxStartSkewMillis = 5000
+// IsDueToPlan reports whether the plan has paused, resized or rewound a group of the outage, and nothing happened to a node.
+func (o Outage) IsDueToPlan() bool {
+	return len(o.Events) > 0 && !slices.ContainsFunc(o.Events, func(e OutageEvent) bool { return e.Group == "" })
+}
 
-// ProlongTo makes a broker's outage at least as long as the outage of a single client, if the two overlap.
-func (o *Outage) ProlongTo(client Outage) {
-	if !o.Overlaps(client) {
-		return
-	}
-
-	// A client that failed long before the broker did has waited for another broker first.
-	millis := client.Millis
-	if o.AtMillis-client.AtMillis > maxStartSkewMillis {
-		millis = client.EndMillis() - o.AtMillis
-	}
-
-	o.Open = o.Open || client.Open
-	if millis > o.Millis {
-		o.Millis = millis
-		o.ResumedMillis = min(client.ResumedMillis, o.EndMillis())
-		if client.ResumedMillis > 0 { // the client's send may have hung since before this outage
-			o.ResumedMillis = max(o.ResumedMillis, o.AtMillis)
+// OutagePlaces yields the places of all outages of Producers or of Consumers.
+func (r *Run) OutagePlaces(clients string) iter.Seq[OutagePlace] {
+	return func(yield func(OutagePlace) bool) {
+		for _, o := range r.Outages {
+			for _, place := range o.Places {
+				if o.Clients == clients && !yield(place) {
+					return
+				}
+			}
 		}
-	}
-	if o.Open {
-		o.ResumedMillis = 0
 	}
 }
 
@@ -181,20 +217,16 @@ func (r *Run) WorstOutage(matches func(Outage) bool) (worst *Outage) {
 	return worst
 }
 
-// FaultOf returns the fault that labels an outage, or nil.
-func (r *Run) FaultOf(o Outage) *Fault {
-	if o.Fault == nil || *o.Fault < 0 || *o.Fault >= len(r.Faults) {
-		return nil
+// FaultOf returns the fault whose probes say most about an outage, or nil if it overlaps none: the last fault of the
+// master of its broker, or else the first fault.
+func (r *Run) FaultOf(o Outage) (found *Fault) {
+	for i := range r.Faults {
+		f := &r.Faults[i]
+		if o.HasFault(i) && (found == nil || (f.Role == RoleMaster && f.Broker == o.Broker)) {
+			found = f
+		}
 	}
-	return &r.Faults[*o.Fault]
-}
-
-// DisruptionOf returns the disruption to which an outage belongs, or nil.
-func (r *Run) DisruptionOf(o Outage) *Disruption {
-	if o.Disruption == nil || *o.Disruption < 0 || *o.Disruption >= len(r.Disruptions) {
-		return nil
-	}
-	return &r.Disruptions[*o.Disruption]
+	return found
 }
 
 // MetricUnrecovered is the name of the metric that counts Run.Unrecovered.
@@ -207,7 +239,7 @@ func (r *Run) CountMissing() (n int64) {
 	}
 
 	for _, o := range r.Outages {
-		if o.Missing != nil && o.Fault == nil {
+		if o.Missing != nil && r.FaultOf(o) == nil {
 			n += *o.Missing
 		}
 	}
@@ -226,13 +258,23 @@ func OutagesOf(points []Point) (all []Outage) {
 
 			o := *e.Detail
 			open = slices.DeleteFunc(open, func(b Outage) bool {
-				return b.Clients == o.Clients && b.Broker == o.Broker && b.AtMillis < o.EndMillis()
+				return b.Clients == o.Clients && b.AtMillis < o.EndMillis()
+			})
+
+			// An outage is announced again if a late result has made it longer.
+			all = slices.DeleteFunc(all, func(b Outage) bool {
+				return b.Clients == o.Clients && b.AtMillis <= o.EndMillis() && o.AtMillis < b.EndMillis()
 			})
 
 			if e.Kind == LiveServed {
 				all = append(all, o)
 			} else {
 				o.Millis = points[len(points)-1].EndMillis - o.AtMillis
+				o.Gaps = OutageRange{}
+				o.Places = slices.Clone(o.Places)
+				for i := range o.Places {
+					o.Places[i].ToMillis = o.EndMillis()
+				}
 				open = append(open, o)
 			}
 		}

@@ -153,8 +153,11 @@ func (r *Record) addToPool(other *Record) error {
 	r.Run.Ledger.add(&other.Run.Ledger)
 
 	for _, o := range other.Run.Outages {
-		if o.Fault != nil {
-			o.Fault = new(len(r.Run.Faults) + *o.Fault)
+		o.Events = slices.Clone(o.Events)
+		for i, event := range o.Events {
+			if event.Fault != nil {
+				o.Events[i].Fault = new(len(r.Run.Faults) + *event.Fault)
+			}
 		}
 		r.Run.Outages = append(r.Run.Outages, o)
 	}

@@ -41,8 +41,6 @@ type Run struct {
 	// OutageTotals has the keys producers and consumers. A key is present only if the outages of these clients were
 	// measured.
 	OutageTotals map[string]OutageTotals `json:"outageTotals,omitempty"`
-	// Disruptions are in the order of time. Only a drill has them, and only if its clients poll their routes.
-	Disruptions []Disruption `json:"disruptions,omitempty"`
 
 	// Unrecovered names the brokers and nodes that did not serve when the run ended, although the plan did not leave them
 	// down. It is empty if all of them served, and absent if that is not known.

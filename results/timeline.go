@@ -161,6 +161,11 @@ func (p *Point) Add(other *Point) {
 	p.Behind = MaxByKey(p.Behind, other.Behind)
 	p.LateMicros = max(p.LateMicros, other.LateMicros)
 
+	for group, n := range other.Received {
+		p.Received = nonNilMap(p.Received)
+		p.Received[group] += n
+	}
+
 	for key, n := range other.Rejections {
 		p.Rejections = nonNilMap(p.Rejections)
 		p.Rejections[key] += n
@@ -329,7 +334,8 @@ type Point struct {
 	Backlog    int64            `json:"backlog,omitempty"`    // acknowledged, due and not yet received
 	Behind     map[string]int64 `json:"behind,omitempty"`     // broker → maximum of the bytes that a slave had not confirmed
 
-	Watched map[string]WatchPoint `json:"watched,omitempty"` // by the name of an application's group
+	Received map[string]int64      `json:"received,omitempty"` // consumer group → first deliveries
+	Watched  map[string]WatchPoint `json:"watched,omitempty"`  // by the name of an application's group
 
 	Events  []LiveEvent      `json:"events,omitempty"`  // noticed in the interval, in the order of time
 	Cluster []NodeState      `json:"cluster,omitempty"` // all nodes; set only in an interval in which a node's state changed

@@ -23,6 +23,7 @@ import (
 const (
 	RunFile      = "run.json"
 	TimelineFile = "timeline.jsonl"
+	HistoryFile  = "history.jsonl.zst" // see package workloads/internal/history
 	ReportFile   = "report.html"
 	LogFile      = "rmqbench.log" // the log of the generator
 	PprofDir     = "pprof"        // CPU and heap profiles, with --pprof
@@ -80,6 +81,7 @@ type Writer struct {
 	dir      string
 	mu       sync.Mutex
 	timeline *os.File
+	history  *os.File // nil until the first write
 	logs     map[string]*os.File
 	enc      encoder
 	base     time.Time     // the logs' BaseTime
@@ -133,7 +135,8 @@ func conflictingFile(dir string) string {
 	for _, e := range entries {
 		name := e.Name()
 		ext := filepath.Ext(e.Name())
-		if ext == ".svg" || ext == ".hlog" || slices.Contains([]string{TimelineFile, ReportFile, LedgerFile, LogFile}, name) {
+		isOfRun := slices.Contains([]string{TimelineFile, HistoryFile, ReportFile, LedgerFile, LogFile}, name)
+		if ext == ".svg" || ext == ".hlog" || isOfRun {
 			return name
 		}
 	}
@@ -161,6 +164,23 @@ func (w *Writer) Point(p Point) error {
 
 	w.last = fromMillis(p.EndMillis)
 	return nil
+}
+
+// History returns a writer that appends to HistoryFile, and creates it at first use.
+func (w *Writer) History() io.Writer { return historyWriter{w} }
+
+type historyWriter struct{ *Writer }
+
+func (w historyWriter) Write(data []byte) (n int, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if w.history == nil {
+		if w.history, err = createExclusive(filepath.Join(w.dir, HistoryFile)); err != nil {
+			return 0, err
+		}
+	}
+	return w.history.Write(data)
 }
 
 // Interval appends the histogram of one interval, with its tag, to the log called name, and creates the log if
@@ -279,6 +299,9 @@ func (w *Writer) Close() error {
 
 	flock(w.timeline, unix.LOCK_UN)
 	errs := []error{w.timeline.Sync(), w.timeline.Close()}
+	if w.history != nil {
+		errs = append(errs, w.history.Sync(), w.history.Close())
+	}
 	for _, f := range w.logs {
 		errs = append(errs, f.Sync(), f.Close())
 	}

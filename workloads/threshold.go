@@ -172,3 +172,10 @@ func (p *Producer) CanViolate(metric string) bool {
 func (t Threshold) AbortsOnLagOf(group string) bool {
 	return t.AbortOnFail && t.Metric == results.MetricMaxLag && (t.Group == "" || t.Group == group)
 }
+
+// HasRunningValue reports whether the threshold is one of the workload's own on an operation, and has a value
+// during the load. Missing deliveries, and the metrics that are computed at the end, have none.
+func (t Threshold) HasRunningValue() bool {
+	isMissingShare := t.Metric == "errorRate" && results.IsOfConsumers(t.Op)
+	return t.Op != "" && !t.Default && !isMissingShare && !t.Def().Has(results.AtEnd)
+}

@@ -11,11 +11,18 @@ import (
 
 	"rmqbench/report"
 	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
+type reportFlags struct {
+	asJSON, asMarkdown, wallClock bool
+	percentiles                   percentiles
+	reanalyse                     bool
+	thresholds                    []string
+}
+
 func newReport(s *state) *cobra.Command {
-	var asJSON, asMarkdown, wallClock bool
-	var more percentiles
+	var f reportFlags
 	cmd := &cobra.Command{
 		Use:   "report [RUN…]",
 		Short: "Print the report of a run, and regenerate its HTML page and plots",
@@ -24,9 +31,13 @@ func newReport(s *state) *cobra.Command {
 			"`rmqbench export`. The report of an archive is only printed. The report of a killed run covers\n" +
 			"what was written until then.\n\n" +
 			"Without RUN, it is the latest run in results/runs, or up to two levels below the current directory.",
-		Example:           "  rmqbench report\n  rmqbench report results/runs/20250102T030405Z-flashsale-go-single",
+		Example: "  rmqbench report\n  rmqbench report results/runs/20250102T030405Z-flashsale-go-single\n" +
+			"  rmqbench report --reanalyse --threshold 'outage.max <= 10s'",
 		ValidArgsFunction: completeRuns,
 		RunE: func(_ *cobra.Command, args []string) error {
+			if len(f.thresholds) > 0 && !f.reanalyse {
+				return usagef("--threshold needs --reanalyse")
+			}
 			if len(args) == 0 {
 				args = []string{latestRun()}
 				if args[0] == "" {
@@ -38,7 +49,7 @@ func newReport(s *state) *cobra.Command {
 
 			var problems error
 			for _, arg := range expandRuns(args) { // a damaged or unwritable run does not stop the others
-				err := s.reportRun(arg, more, asJSON, asMarkdown, wallClock)
+				err := s.reportRun(arg, &f)
 				if isBrokenPipe(err) {
 					return err
 				}
@@ -52,16 +63,20 @@ func newReport(s *state) *cobra.Command {
 		},
 	}
 
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print run.json, on one line")
-	cmd.Flags().BoolVar(&asMarkdown, "markdown", false, "print Markdown")
-	cmd.Flags().BoolVar(&wallClock, "wall-clock", false,
+	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print run.json, on one line")
+	cmd.Flags().BoolVar(&f.asMarkdown, "markdown", false, "print Markdown")
+	cmd.Flags().BoolVar(&f.wallClock, "wall-clock", false,
 		"show the time of day on the plots, in the local time zone (set TZ for another)")
-	more.register(cmd.Flags())
+	cmd.Flags().BoolVar(&f.reanalyse, "reanalyse", false,
+		"compute the outages, the verdict and the findings again from the run's history, and exit as the run would")
+	cmd.Flags().StringArrayVar(&f.thresholds, "threshold", nil,
+		"with --reanalyse, judge the run by this `threshold` too, and change no file; can be repeated")
+	f.percentiles.register(cmd.Flags())
 	cmd.MarkFlagsMutuallyExclusive("json", "markdown")
 	return cmd
 }
 
-func (s *state) reportRun(arg string, more percentiles, asJSON, asMarkdown, wallClock bool) error {
+func (s *state) reportRun(arg string, f *reportFlags) error {
 	rec, err := openRun(arg)
 	if err != nil {
 		return usageError(err)
@@ -71,28 +86,45 @@ func (s *state) reportRun(arg string, more percentiles, asJSON, asMarkdown, wall
 		s.bugs.Record(problem.Err())
 	}
 
-	rec.AddPercentiles(more...)
-	var unsaved error
+	if f.reanalyse {
+		if err := runner.Reanalyse(rec, f.thresholds...); err != nil {
+			return usageError(err)
+		}
+	}
+
+	// An archive is read-only and contains its report. A run that has not finished may still be writing its run.json.
+	mayWrite := rec.Archive == "" && len(f.thresholds) == 0
+	var unsaved, undrawn error
+	if f.reanalyse && mayWrite && !rec.Recovered {
+		unsaved = rec.Save()
+	}
+
+	rec.AddPercentiles(f.percentiles...)
+	var footer []string
 	var zone *time.Location
-	if wallClock {
+	if f.wallClock {
 		zone = time.Local
 	}
-	if rec.Archive == "" { // an archive is read-only and contains its report
+	if mayWrite {
 		// The text is printed even if this fails.
-		s.bugs.Catch(func() { _, unsaved = report.Save(rec, s.language(), zone) })
+		s.bugs.Catch(func() { _, undrawn = report.Save(rec, s.language(), zone) })
+		footer = s.pageLine(rec)
 	}
 
 	switch {
-	case asJSON:
+	case f.asJSON:
 		err = s.printJSON(&rec.Run)
-	case asMarkdown:
+	case f.asMarkdown:
 		err = s.printf("%s", report.Markdown(rec, s.language()))
 	default:
-		err = s.printf("%s\n", strings.Join(append([]string{report.Text(rec, s.screen())}, s.pageLine(rec)...), "\n"))
+		err = s.printf("%s\n", strings.Join(append([]string{report.Text(rec, s.screen())}, footer...), "\n"))
 	}
 
-	if err = errors.Join(err, unsaved); err != nil {
+	if err = errors.Join(err, unsaved, undrawn); err != nil {
 		return failureError(err)
+	}
+	if f.reanalyse {
+		return verdictError(&rec.Run)
 	}
 	return nil
 }

@@ -28,8 +28,8 @@ func WithEveryMetric(t *testing.T, profile string, minute int) *results.Record {
 	r.Replication = []results.Replication{{Samples: 1, P50: n, P99: n, Max: 9, CaughtUp: &results.CaughtUp{Millis: 7}}}
 	r.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{"server": 1, "read": 2, "client": 3, "consume": 4}}}
 	r.Faults[0].Ranges = map[string]results.OutageRange{
-		results.Producers: {Clients: 3, MinMillis: 1, MedianMillis: 2, MaxMillis: 3},
-		results.Consumers: {Clients: 3, MinMillis: 2, MedianMillis: 3, MaxMillis: 4},
+		results.Producers: {Paths: 3, MinMillis: 1, MedianMillis: 2, MaxMillis: 3},
+		results.Consumers: {Paths: 3, MinMillis: 2, MedianMillis: 3, MaxMillis: 4},
 	}
 	r.OutageTotals = map[string]results.OutageTotals{
 		results.Producers: {Count: 2, MaxMillis: 5, TotalMillis: 8}, results.Consumers: {},

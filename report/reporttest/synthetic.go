@@ -527,18 +527,8 @@ func Failover() Spec {
 		}
 
 		r.Faults = []results.Fault{f}
-		r.Outages = []results.Outage{
-			{
-				Clients:          results.Producers,
-				Broker:           "broker-a",
-				AtMillis:         24_000,
-				Millis:           14_900,
-				ResolutionMillis: 10,
-				Fault:            new(0),
-				Missing:          new(int64(1)),
-			},
-			{Clients: results.Consumers, Broker: "broker-a", AtMillis: 24_000, Millis: 15_213, ResolutionMillis: 10, Fault: new(0)},
-		}
+		r.Outages = []results.Outage{Outage(results.Producers, 24_000, 14_900, 0), Outage(results.Consumers, 24_000, 15_213, 0)}
+		r.Outages[0].Missing = new(int64(1))
 	}
 	return m
 }
@@ -578,3 +568,26 @@ var NoisyP99s = []float64{5, 42, 82, 9, 20, 14}
 
 // SlowerP99s are as noisy as NoisyP99s, with a median that is 121% higher.
 var SlowerP99s = []float64{6, 206, 18, 95, 44, 31}
+
+// Outage returns an outage of one path to broker-a, which overlaps the faults with some indexes.
+func Outage(clients string, atMillis, millis int64, faults ...int) results.Outage {
+	place := results.OutagePlace{Broker: "broker-a", FromMillis: atMillis, ToMillis: atMillis + millis, Failing: true}
+	if clients == results.Consumers {
+		place.Group = "fulfilment"
+		place.Failing = false
+	}
+
+	o := results.Outage{
+		Clients:    clients,
+		Broker:     place.Broker,
+		AtMillis:   atMillis,
+		Millis:     millis,
+		Gaps:       results.OutageRange{Paths: 1, MinMillis: millis, MedianMillis: millis, MaxMillis: millis},
+		PathsInUse: 1,
+		Places:     []results.OutagePlace{place},
+	}
+	for _, fault := range faults {
+		o.Events = append(o.Events, results.OutageEvent{AtMillis: atMillis, Fault: &fault})
+	}
+	return o
+}

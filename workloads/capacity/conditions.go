@@ -8,7 +8,6 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/language"
 	"rmqbench/workloads/runner"
 )
@@ -93,7 +92,7 @@ func stepConditions(plan *workloads.Plan, thresholds []workloads.Threshold) (con
 	}
 
 	for _, t := range thresholds {
-		isOfOperation := judge.HasRunningValue(t) && !t.Def().Has(results.Volume)
+		isOfOperation := t.HasRunningValue() && !t.Def().Has(results.Volume)
 		isOfLag := t.Metric == results.MetricMaxLag || t.Metric == results.MetricLagGrowth
 		if (isOfOperation || isOfLag) && rates[t.Phase] > 0 {
 			conditions = append(conditions, workloads.Condition{Threshold: t, Share: rates[t.Phase] / peak})

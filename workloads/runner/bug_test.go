@@ -11,7 +11,7 @@ import (
 
 	"rmqbench/internal/bug"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/load"
 )
 
@@ -35,12 +35,12 @@ func prepareShortRun(t *testing.T) *Job {
 func TestUnjudgedRunKeepsItsResults(t *testing.T) {
 	t.Parallel()
 
-	for name, plant := range map[string]func(*judge.Measurement) (*judge.Measurement, error){
-		"summary": func(m *judge.Measurement) (*judge.Measurement, error) {
+	for name, plant := range map[string]func(*analysis.Measurement) (*analysis.Measurement, error){
+		"summary": func(m *analysis.Measurement) (*analysis.Measurement, error) {
 			m.Run.Phases = nil
 			return nil, bug.Catch(func() error { panic("planted") })
 		},
-		"judge": func(m *judge.Measurement) (*judge.Measurement, error) {
+		"judge": func(m *analysis.Measurement) (*analysis.Measurement, error) {
 			m.Plan = nil
 			return m, nil
 		},
@@ -49,7 +49,7 @@ func TestUnjudgedRunKeepsItsResults(t *testing.T) {
 			t.Parallel()
 
 			r := newRun(prepareShortRun(t), nil)
-			r.engine = func(ctx context.Context, cfg load.Config) (*judge.Measurement, error) {
+			r.engine = func(ctx context.Context, cfg load.Config) (*analysis.Measurement, error) {
 				return plant(must(load.Measure(ctx, cfg)))
 			}
 			if rec, err := r.execute(t.Context()); rec == nil || !errors.Is(err, bug.Err) {

@@ -17,6 +17,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/session"
 	"rmqbench/workloads/internal/usage"
@@ -79,6 +80,8 @@ func (r *run) conclude(problem error) error {
 		r.measurement.Failures = append(r.measurement.Failures, reasonOf(problem))
 	}
 
+	r.evidence = &r.measurement.Evidence
+
 	var bugs bug.Recorder
 	bugs.Catch(r.measurement.Conclude)
 	if bugs.Err() == nil {
@@ -111,6 +114,14 @@ func (r *run) logBug(problem error) error {
 	return errors.Join(err, file.Close())
 }
 
+// saveEvidence ends the history.
+func (r *run) saveEvidence() error {
+	if r.evidence == nil {
+		return nil
+	}
+	return history.Write(r.writer.History(), history.Entry{Evidence: r.evidence})
+}
+
 // finish saves the result and reads it back. A result that cannot be saved is still returned.
 func (r *run) finish(problem error) (*results.Record, error) {
 	var err error
@@ -121,7 +132,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 		problem = errors.Join(problem, r.logBug(problem))
 	}
 
-	unsaved := errors.Join(r.writer.Save(r.record), r.writer.Close())
+	unsaved := errors.Join(r.saveEvidence(), r.writer.Save(r.record), r.writer.Close())
 	if unsaved != nil {
 		problem = errors.Join(problem,
 			i18n.Errorf("saving the result in %s: %w; what was written earlier is still there", r.dir, unsaved))

@@ -11,9 +11,10 @@ import (
 	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/internal/fleet"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/profiling"
 	"rmqbench/workloads/internal/session"
@@ -61,13 +62,14 @@ type run struct {
 	suffix   string          // random; distinguishes runs that start in the same second
 
 	// engine is load.Measure, unless a test plants a defect.
-	engine func(context.Context, load.Config) (*judge.Measurement, error)
+	engine func(context.Context, load.Config) (*analysis.Measurement, error)
 
 	dir         string
 	record      *results.Run // begun by Job.Describe, and completed by the session, the engine and the judge
 	writer      *results.Writer
 	log         *runLog
-	measurement *judge.Measurement // of record; nil unless this process has coordinated the load
+	measurement *analysis.Measurement // of record; nil unless this process has coordinated the load
+	evidence    *history.Evidence     // of measurement; it is saved even if the analysis panics
 }
 
 func newRun(j *Job, observer Observer) *run {
@@ -184,7 +186,7 @@ func (r *run) measureLoad(ctx context.Context, target *session.Session, clients 
 }
 
 // generate has the engine run a load, with the job's generators and profiles if it has any.
-func (r *run) generate(ctx context.Context, target *session.Session, l session.Load) (*judge.Measurement, error) {
+func (r *run) generate(ctx context.Context, target *session.Session, l session.Load) (*analysis.Measurement, error) {
 	cfg := load.Config{
 		Plan:       l.Plan,
 		Driver:     l.Clients.Driver,
@@ -270,6 +272,7 @@ func (r *run) reporting() load.Reporting {
 		Record:   r.record,
 		Ledger:   filepath.Join(r.dir, results.LedgerFile),
 		Out:      r.writer,
+		History:  r.writer.History(),
 		Progress: r.observer.Progress,
 		Notice:   r.remark,
 	}

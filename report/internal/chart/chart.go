@@ -139,6 +139,9 @@ func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 	if len(c.stacks) > 0 { // their rows must not shrink, but their axis has no labels
 		room = barAxis - 12
 	}
+	if len(c.Rows) > 0 && c.Time != nil { // the legend and the events must not shrink the rows either
+		room = 0
+	}
 
 	s.height += float64(max(0, c.drawLegend(scratch, sketch)+phases.height+markers.height-room))
 	canvas, area := s.newCanvas()

@@ -31,8 +31,8 @@ type mirrorSource struct {
 // changes returns what has changed since the last call. run.json is read first and returned last, so a mirror
 // whose run.json says that the run has finished is complete.
 func (m *mirrorSource) changes() (all []fileChange, err error) {
-	for _, pattern := range append(slices.Clone(replacedFiles), results.TimelineFile, results.LogFile, "*.hlog",
-		results.PprofDir+"/*") {
+	appended := []string{results.TimelineFile, results.HistoryFile, results.LogFile, "*.hlog", results.PprofDir + "/*"}
+	for _, pattern := range slices.Concat(replacedFiles, appended) {
 		names, _ := fs.Glob(os.DirFS(m.dir), pattern) // only fails on a bad pattern
 		for _, name := range names {
 			if data, err := m.readChange(name); err != nil {

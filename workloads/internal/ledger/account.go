@@ -115,7 +115,6 @@ type subscription struct {
 	awaitingResult map[int64]unresolvedDelivery
 	unverified     SequenceSet     // counted as received, but the checks of a first delivery wait for the watermark
 	undecided      map[int64]int64 // the due steps of the outstanding half messages
-	lastAcked      []int64         // by broker: the last message of this round that is to be sampled, or -1; see waits.go
 
 	sentAtRewind *int64      // account.nextSequence at the last rewind, which cannot have skipped later messages
 	excused      SequenceSet // outstanding, but skipped by a rewind

@@ -122,8 +122,6 @@ type Ledger struct {
 	ringShift int
 
 	now int64 // Unix nanoseconds of the last tick or event
-
-	waitsKnownUntil time.Time // see Waits
 }
 
 // New returns an empty ledger.

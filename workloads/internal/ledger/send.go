@@ -112,7 +112,7 @@ func (l *Ledger) recordAck(account *account, entry *sendEntry, seq int64, ackedA
 		}
 
 		isSubscribed = true
-		subscription.sampleAck(seq, ackedAt.Broker, entry.dueStep)
+		l.followAck(subscription, seq, ackedAt, entry.dueStep)
 		if !subscription.filterUnknown {
 			subscription.expected++
 		}

@@ -15,7 +15,7 @@ import (
 //
 // Invariants:
 //   - queues and queueTable have the same queues, and a queue is never removed.
-//   - During an import, workers change only queues, queueTable, heldBack and waits.notDue, and do so under a lock. A run
+//   - During an import, workers change only queues, queueTable, heldBack and waits, and do so under a lock. A run
 //     without producers also changes consumption, but has a single worker.
 type subscriber struct {
 	sync.Mutex // held while a queue is added
@@ -54,7 +54,6 @@ type subscriber struct {
 
 	heldBack heldBack
 	waits    waitState
-	waitStep int64 // the first due step that Ledger.Waits has not passed
 
 	event          int64 // number of the last event, such as a rebalance or a rewind; the first one is 1
 	rebalanceUntil int64 // Unix nanoseconds until which queues may still be reassigned
@@ -89,6 +88,7 @@ func newSubscriber(group *Group, member int) *subscriber {
 		match:         group.Match,
 		invisibleTime: group.InvisibleTime,
 		heldBack:      heldBack{byStep: map[int64]int64{}},
+		waits:         waitState{notDue: map[int64][]followedMessage{}},
 
 		timesProcessing: group.TimesProcessing,
 	}

@@ -1,268 +1,285 @@
 package ledger
 
 import (
+	"cmp"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	"rmqbench/workloads/internal/history"
 )
 
-// The ledger knows which deliveries are outstanding, but not since when, nor at which broker. It therefore follows a
-// sample: in each round, the last message that each broker acknowledged for each subscriber.
+// This file records when a subscriber waits for a queue: the queue has a message that is acknowledged
+// and due, and delivers nothing.
 //
-// A sampled message that has not arrived may be lost, and a subscriber does not wait for a lost message. So a message
-// shows a wait only once it has arrived, or while it belongs to a series of the newest samples of which none has arrived.
+// A queue delivers in order, so it has such a message if its latest one has not arrived. A path
+// therefore follows only that message. Any delivery from the queue is progress, also a repeated one.
+// Workers note both during an import, and Ledger.TakeWaits compares them after it. A wait thus begins
+// at the end of a round, and ends at the time of a delivery.
 
-const (
-	// minWaitingSeries is the shortest series of outstanding messages that is not taken for scattered losses.
-	minWaitingSeries = 5
-	// maxFollowed bounds the sampled messages of a subscriber and a broker.
-	maxFollowed = 64
-)
+// maxFollowedPerStep bounds the held-back messages that are followed, so that the memory depends on
+// the number of due steps. Producers take the queues in turn, so the next steps have the other queues.
+const maxFollowedPerStep = 8
 
-// Wait is a time in which a broker had an acknowledged, due message that a subscriber had not received.
-type Wait struct {
-	Subscriber int
-	Broker     string
-	From, To   time.Time
-	Ongoing    bool // otherwise the message has just arrived
+// waitPath is the history.Path of a subscriber.
+type waitPath struct {
+	// Workers set these fields.
+	latest    atomic.Uint64 // the number of the message to follow (see state.identityOf), or 0
+	delivered atomic.Int64  // Unix nanoseconds of a delivery in this round, normally the first; or 0
+	arrivals  atomic.Int64  // of messages since the wait began
+	isActive  atomic.Bool   // the path is in waitState.active
+
+	served     history.Span // State is empty until the path has had work
+	wait       history.Span // State is empty unless the path waits
+	isReported bool         // wait was reported without its end
+	unread     int64        // in a run without producers, this takes the place of latest
 }
 
-// followedMessage is a sampled message.
-type followedMessage struct {
-	subscription *subscription
-	sequence     int64
-	broker       int32
-	number       int64     // counts the samples of its subscriber and broker, from 1
-	since        time.Time // the first round in which it was acknowledged and due
-}
-
-// brokerWaits has the sampled messages that a subscriber has not received from one broker, the oldest first.
-type brokerWaits struct {
-	followed      []followedMessage
-	sampled       int64           // the number of the newest sample
-	newestArrived int64           // the highest number of a sample that has arrived
-	next          followedMessage // the sample of this round; its subscription is nil if there is none
-}
-
-// waitState is what Ledger.Waits remembers of a subscriber.
+// waitState has the paths of a subscriber.
 type waitState struct {
-	brokers []brokerWaits               // by index of state.brokers
-	notDue  map[int64][]followedMessage // by due step, one for each broker; guarded by heldBack.mu
-	unread  map[*queueState]unreadQueue // only in a run without producers
+	mu     sync.Mutex // serializes the workers
+	paths  queueTable[waitPath]
+	active []*waitPath                 // that wait, or were used in this round
+	notDue map[int64][]followedMessage // by due step
+	step   int64                       // the first due step that TakeWaits has not passed
 }
 
-// unreadQueue is the state of a queue when it was first seen to have messages beyond the subscriber's last delivery.
-type unreadQueue struct {
-	since                time.Time
-	highest, storedUntil int64
+type followedMessage struct {
+	path   *waitPath
+	number uint64
 }
 
-// sampleAck offers an acknowledged message to the sample.
-func (s *subscription) sampleAck(seq int64, broker int32, dueStep int64) {
-	// The acknowledgement has lost its location to Entries.sampleLocations.
-	if broker < 0 {
+// pathOf returns the path of a subscriber to a location, or nil if there are too many.
+func (l *Ledger) pathOf(subscriber *subscriber, where location) *waitPath {
+	waits := &subscriber.waits
+	queue := max(history.AnyQueue, where.Queue)
+	key := tableKey(where.Broker, queue, false)
+	if path := waits.paths.get(key); path != nil {
+		return path
+	}
+
+	waits.mu.Lock()
+	defer waits.mu.Unlock()
+
+	return waits.paths.getOrAdd(key, func() *waitPath {
+		name := history.Path{Consumes: true, Client: subscriber.index, Broker: l.brokers[where.Broker], Queue: queue}
+		return &waitPath{served: history.Span{Path: name}, wait: history.Span{Path: name}}
+	})
+}
+
+func (w *waitState) activate(path *waitPath) {
+	if !path.isActive.Load() && path.isActive.CompareAndSwap(false, true) {
+		w.mu.Lock()
+		w.active = append(w.active, path)
+		w.mu.Unlock()
+	}
+}
+
+// followAck notes an acknowledged message that a subscription selects.
+func (l *Ledger) followAck(subscription *subscription, seq int64, where location, dueStep int64) {
+	// An acknowledgement may have lost its location to Entries.sampleLocations.
+	if where.Broker < 0 || subscription.filterUnknown {
 		return
 	}
 
-	if dueStep != 0 {
-		s.subscriber.sampleHeldBack(followedMessage{subscription: s, sequence: seq, broker: broker}, dueStep)
+	path := l.pathOf(subscription.subscriber, where)
+	if path == nil {
 		return
 	}
 
-	for len(s.lastAcked) <= int(broker) {
-		s.lastAcked = append(s.lastAcked, -1)
-	}
-	s.lastAcked[broker] = seq
-}
-
-// sampleHeldBack keeps a message until it is due, unless its broker already has a sample for that time.
-func (s *subscriber) sampleHeldBack(message followedMessage, dueStep int64) {
-	s.heldBack.mu.Lock()
-	defer s.heldBack.mu.Unlock()
-
-	if s.waits.notDue == nil {
-		s.waits.notDue = map[int64][]followedMessage{}
+	waits := &subscription.subscriber.waits
+	message := followedMessage{path, uint64(seq)*uint64(len(l.accounts)) + uint64(subscription.account.producer) + 1}
+	if dueStep == 0 {
+		waits.follow(message)
+		return
 	}
 
-	// A step that Ledger.Waits has passed is never looked at again.
-	step := max(dueStep, s.waitStep)
+	waits.mu.Lock()
+	defer waits.mu.Unlock()
 
-	hasSameBroker := func(other followedMessage) bool { return other.broker == message.broker }
-	if !slices.ContainsFunc(s.waits.notDue[step], hasSameBroker) {
-		s.waits.notDue[step] = append(s.waits.notDue[step], message)
+	step := max(dueStep, waits.step)
+	if len(waits.notDue[step]) < maxFollowedPerStep {
+		waits.notDue[step] = append(waits.notDue[step], message)
 	}
 }
 
-// Subscribers returns the indices of a group's subscribers, as in Wait and Journal.SubscriberOf.
+func (w *waitState) follow(message followedMessage) {
+	path := message.path
+	path.latest.Store(message.number)
+	if path.wait.State != "" && path.delivered.Load() == 0 {
+		path.arrivals.Add(1)
+	}
+	w.activate(path)
+}
+
+// noteProgress notes a delivery. One from the retry topic says nothing about the topic's own queues.
+func (l *Ledger) noteProgress(subscriber *subscriber, receipt *receipt) {
+	if receipt.flags.has(flagRetryTopic) {
+		return
+	}
+
+	if path := l.pathOf(subscriber, receipt.location); path != nil && path.delivered.Load() == 0 {
+		path.delivered.Store(receipt.at)
+		subscriber.waits.activate(path)
+	}
+}
+
+// Subscribers returns the indices of a group's subscribers, as in history.Path and Journal.SubscriberOf.
 func (l *Ledger) Subscribers(group int) []int { return l.byGroup[group] }
 
-// Waits reports the waits of all subscribers. It must be called after each round, with the time of the round. Unless
-// dueTimesKnown is set, delayed messages and undecided transactions are left out. report must not call the ledger.
-func (l *Ledger) Waits(now time.Time, dueTimesKnown bool, report func(Wait)) {
+// KnowsSelection reports whether the ledger can tell which messages a subscriber is to receive.
+func (l *Ledger) KnowsSelection(subscriber int) bool {
+	if l.consumesOnly() {
+		return l.subscribers[subscriber].selectsAll()
+	}
+	return !l.subscribers[subscriber].filterUnknown
+}
+
+// WaitRound describes the round that was imported last.
+type WaitRound struct {
+	Start time.Time     // of the load
+	Now   time.Duration // since Start
+	// DueTimesKnown says that delayed messages and undecided transactions can be followed.
+	DueTimesKnown bool
+	// IsLast asks for the spans that have not ended.
+	IsLast bool
+}
+
+// TakeWaits appends the spans of the subscribers' paths that have changed to out. It must be called
+// after each round.
+func (l *Ledger) TakeWaits(out []history.Span, round WaitRound) []history.Span {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	// Nothing is known beyond the watermark, because a generator that is behind may have received any message.
-	round := waitRound{previous: l.waitsKnownUntil, knownUntil: now, report: report}
-	if l.watermark < now.UnixNano() {
-		round.knownUntil = time.Unix(0, l.watermark)
-	}
-	l.waitsKnownUntil = round.knownUntil
-
 	for _, subscriber := range l.subscribers {
-		if l.consumesOnly() {
-			subscriber.reportUnread(round)
+		waits := &subscriber.waits
+		waits.followDue(stepOf(round.Start.Add(round.Now)), round.DueTimesKnown)
+		if l.consumesOnly() && subscriber.selectsAll() {
+			l.followUnread(subscriber)
+		}
+		waits.shareProgress()
+
+		waits.active = slices.DeleteFunc(waits.active, func(path *waitPath) bool {
+			out = path.endRound(out, round, l.hasWork(subscriber, path))
+			path.isActive.Store(path.wait.State != "")
+			return path.wait.State == ""
+		})
+
+		if round.IsLast {
+			out = waits.appendServed(out)
+		}
+	}
+	return out
+}
+
+func (w *waitState) appendServed(out []history.Span) []history.Span {
+	for path := range w.paths.all {
+		if path.served.State != "" {
+			out = append(out, path.served)
+		}
+	}
+	return out
+}
+
+// followDue follows the held-back messages that were due before a step.
+func (w *waitState) followDue(step int64, dueTimesKnown bool) {
+	for w.step = cmp.Or(w.step, step); w.step < step; w.step++ {
+		if dueTimesKnown {
+			for _, message := range w.notDue[w.step] {
+				w.follow(message)
+			}
+		}
+		delete(w.notDue, w.step)
+	}
+}
+
+// followUnread takes the work of a run without producers from the ends of its queues.
+func (l *Ledger) followUnread(subscriber *subscriber) {
+	for _, queue := range subscriber.queues {
+		if queue.isRetry {
 			continue
 		}
 
-		l.takeSamples(subscriber, now, dueTimesKnown)
-		l.reportFollowed(subscriber, round)
-	}
-}
-
-// waitRound is one call of Ledger.Waits. A message that has arrived in the round is known to have been outstanding only
-// until previous. One that has not arrived has been so until knownUntil.
-type waitRound struct {
-	previous, knownUntil time.Time
-	report               func(Wait)
-}
-
-// takeSamples begins to follow one message of each broker, among those that were acknowledged or came due in this round.
-func (l *Ledger) takeSamples(subscriber *subscriber, now time.Time, dueTimesKnown bool) {
-	waits := &subscriber.waits
-	for len(waits.brokers) < len(l.brokers) {
-		waits.brokers = append(waits.brokers, brokerWaits{})
-	}
-
-	subscriber.sampleDueMessages(stepOf(now), dueTimesKnown)
-
-	for producer := range l.accounts {
-		if subscription := l.subscriptionOf(producer, subscriber.index); subscription != nil {
-			subscription.sampleLastAcks()
+		if path := l.pathOf(subscriber, location{Broker: internBroker(&l.brokers, queue.broker), Queue: int32(queue.id)}); path != nil {
+			path.unread = queue.countUnread()
+			subscriber.waits.activate(path)
 		}
 	}
-
-	for broker := range waits.brokers {
-		waits.brokers[broker].followNext(now)
-	}
 }
 
-// sampleDueMessages offers the held-back messages that were due before a step as the next samples of their brokers.
-func (s *subscriber) sampleDueMessages(step int64, dueTimesKnown bool) {
-	if s.waitStep == 0 {
-		s.waitStep = step
-	}
+// shareProgress lets a delivery count for each path that may be the same queue. A protocol may name the
+// queue in its deliveries and hide it in its acknowledgements, or the other way round.
+func (w *waitState) shareProgress() {
+	for _, coarse := range w.active {
+		if !coarse.served.IsCoarse() {
+			continue
+		}
 
-	for ; s.waitStep < step; s.waitStep++ {
-		if dueTimesKnown {
-			for _, message := range s.waits.notDue[s.waitStep] {
-				s.waits.brokers[message.broker].next = message
+		own := coarse.delivered.Load()
+		for _, other := range w.active {
+			if coarse.served.MayBe(other.served.Path) {
+				coarse.delivered.CompareAndSwap(0, other.delivered.Load())
+				other.delivered.CompareAndSwap(0, own)
 			}
 		}
-		delete(s.waits.notDue, s.waitStep)
 	}
 }
 
-// sampleLastAcks offers the message that each broker has acknowledged last as its next sample.
-func (s *subscription) sampleLastAcks() {
-	for broker, seq := range s.lastAcked {
-		if seq >= 0 {
-			s.subscriber.waits.brokers[broker].next = followedMessage{subscription: s, sequence: seq}
-			s.lastAcked[broker] = -1
-		}
+func (l *Ledger) hasWork(subscriber *subscriber, path *waitPath) bool {
+	number := path.latest.Load()
+	if number == 0 {
+		return path.unread > 0
 	}
+
+	id := l.identityOf(number)
+	subscription := l.subscriptionOf(id.Producer, subscriber.index)
+	return subscription.isMissing(id.Sequence) && !subscription.excused.Has(id.Sequence)
 }
 
-// followNext begins to follow the sample of this round, if there is one.
-func (w *brokerWaits) followNext(now time.Time) {
-	if w.next.subscription == nil {
-		return
+// endRound updates the path, and appends its spans that have changed to out.
+func (p *waitPath) endRound(out []history.Span, round WaitRound, hasWork bool) []history.Span {
+	if p.served.State == "" && (hasWork || p.latest.Load() != 0) {
+		p.served.State = history.Served
+		p.served.From = round.Now
+		p.served.To = history.Never
+		out = append(out, p.served)
+		p.wait.LastProgress = round.Now
+	}
+	p.served.To = round.Now
+
+	// The work also ends without a delivery if its message has come as a retry, or a rewind has skipped it.
+	wait := &p.wait
+	if delivered := p.delivered.Swap(0); delivered != 0 || !hasWork {
+		wait.To = round.Now
+		if delivered != 0 {
+			wait.To = max(wait.From, time.Duration(delivered-round.Start.UnixNano()))
+		}
+
+		wait.NextProgress = wait.To
+		if p.isReported || (wait.State != "" && wait.To-wait.From >= history.Resolution) {
+			out = p.appendWait(out)
+		}
+		*wait = history.Span{Path: wait.Path, LastProgress: round.Now}
+		p.isReported = false
 	}
 
-	// Taking turns thins out the older samples, and keeps the oldest one and the newest series.
-	if len(w.followed) == maxFollowed {
-		const droppable = maxFollowed - minWaitingSeries - 1
-		i := 1 + int(w.sampled%droppable)
-		w.followed = slices.Delete(w.followed, i, i+1)
+	switch {
+	case !hasWork:
+	case wait.State == "":
+		wait.State = history.Waiting
+		wait.From = round.Now
+		wait.To = history.Never
+		wait.NextProgress = history.Never
+		p.arrivals.Store(1)
+	case round.Now-wait.From >= history.UpdateInterval && (round.IsLast || !p.isReported):
+		out = p.appendWait(out)
+		p.isReported = true
 	}
-
-	w.sampled++
-	w.next.number = w.sampled
-	w.next.since = now
-
-	w.followed = append(w.followed, w.next)
-	w.next = followedMessage{}
+	return out
 }
 
-// reportFollowed reports the waits that the samples of a subscriber show.
-func (l *Ledger) reportFollowed(subscriber *subscriber, round waitRound) {
-	for i := range subscriber.waits.brokers {
-		waits := &subscriber.waits.brokers[i]
-		broker := l.brokers[i]
-
-		if since := waits.removeArrived(round.previous); !since.IsZero() {
-			round.report(Wait{Subscriber: subscriber.index, Broker: broker, From: since, To: round.previous})
-		}
-
-		// With an unknown filter, the messages of the series may not be meant for the subscriber.
-		if since := waits.seriesSince(); !since.IsZero() && !subscriber.filterUnknown {
-			round.report(Wait{Subscriber: subscriber.index, Broker: broker, From: since, To: round.knownUntil, Ongoing: true})
-		}
-	}
-}
-
-// removeArrived stops following the messages that have arrived, or that a rewind has skipped. It returns since when the
-// oldest of the arrived messages was outstanding, or the zero time unless that was before previousRound.
-func (w *brokerWaits) removeArrived(previousRound time.Time) (since time.Time) {
-	remaining := w.followed[:0]
-	for _, message := range w.followed {
-		switch {
-		case !message.subscription.isMissing(message.sequence):
-			w.newestArrived = max(w.newestArrived, message.number)
-			if since.IsZero() && message.since.Before(previousRound) {
-				since = message.since
-			}
-		case !message.subscription.excused.Has(message.sequence):
-			remaining = append(remaining, message)
-		}
-	}
-
-	w.followed = remaining
-	return since
-}
-
-// seriesSince returns when the series of the newest outstanding samples began, or the zero time if it is too short.
-func (w *brokerWaits) seriesSince() time.Time {
-	start := slices.IndexFunc(w.followed, func(m followedMessage) bool { return m.number > w.newestArrived })
-	if start < 0 || len(w.followed)-start < minWaitingSeries {
-		return time.Time{}
-	}
-	return w.followed[start].since
-}
-
-// reportUnread is Ledger.Waits for a run without producers, in which only the ends of the queues show what is outstanding.
-func (s *subscriber) reportUnread(round waitRound) {
-	if s.waits.unread == nil {
-		s.waits.unread = map[*queueState]unreadQueue{}
-	}
-
-	for _, queue := range s.queues {
-		earlier, wasUnread := s.waits.unread[queue]
-		hasAdvanced := wasUnread && queue.highest > earlier.highest
-
-		// A filter may have excluded all of the unread messages. The subscriber has waited only if it got one of them.
-		hasWaited := s.selectsAll() || queue.highest < earlier.storedUntil
-		if hasAdvanced && hasWaited {
-			round.report(Wait{Subscriber: s.index, Broker: queue.broker, From: earlier.since, To: round.previous})
-		}
-
-		unread := queue.countUnread()
-		switch {
-		case unread == 0:
-			delete(s.waits.unread, queue)
-		case !wasUnread || hasAdvanced:
-			s.waits.unread[queue] = unreadQueue{since: round.knownUntil, highest: queue.highest, storedUntil: queue.storedUntil}
-		case s.selectsAll() && unread >= minWaitingSeries:
-			round.report(Wait{Subscriber: s.index, Broker: queue.broker, From: earlier.since, To: round.knownUntil, Ongoing: true})
-		}
-	}
+func (p *waitPath) appendWait(out []history.Span) []history.Span {
+	p.wait.Delayed = max(p.arrivals.Load(), p.unread)
+	return append(out, p.wait)
 }

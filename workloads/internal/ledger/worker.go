@@ -248,6 +248,7 @@ func (w *worker) applyReceipt(receipt *receipt) (done bool) {
 	if isDelivery {
 		subscriber := w.subscribers[receipt.subscriber]
 		queue = w.queueOf(subscriber, receipt.location.Broker, receipt.location.Queue, receipt.flags.has(flagRetryTopic))
+		w.noteProgress(subscriber, receipt)
 	}
 	if queue != nil && w.concurrent {
 		queue.Lock()

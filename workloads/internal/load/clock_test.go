@@ -10,7 +10,9 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/probe"
 	"rmqbench/workloads/internal/payload"
@@ -136,8 +138,8 @@ func TestClockSteps(t *testing.T) {
 	}
 
 	plan := simplePlan(1, time.Second)
-	c := &judge.Measurement{Case: judge.Case{Plan: plan, Run: new(results.Run)}, Judge: judge.New(plan, 0)}
-	c.Generators = []judge.GeneratorHealth{{ClockStep: steps.Largest}}
+	c := &analysis.Measurement{Case: judge.Case{Plan: plan, Run: new(results.Run)}, Judge: judge.New(plan, 0)}
+	c.Generators = []history.GeneratorHealth{{ClockStep: steps.Largest}}
 	c.Conclude()
 	if v := c.Run.Verdict; v.Status != results.Invalid || !strings.Contains(v.Reasons[0].Text, "stepped by up to 3s") {
 		t.Errorf("verdict %+v", v)

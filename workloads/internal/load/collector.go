@@ -11,9 +11,13 @@ import (
 
 	"rmqbench/internal/bug"
 	"rmqbench/internal/i18n"
+	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
@@ -37,7 +41,7 @@ const (
 )
 
 // collector moves the data of a run. In each round it pulls a report from all generators into the accounting. It passes
-// windows and intervals on to the judge and to the output. It never waits for the output.
+// spans, windows and intervals on to the history and to the output. It never waits for the output.
 type collector struct {
 	generators fleet
 	clock      *clock.Run
@@ -56,7 +60,7 @@ type collector struct {
 
 	mu                       lock // held during a round; guards the fields below
 	accounting               *accounting.Aggregator
-	judge                    *judge.Judge
+	history                  *historyLog
 	lastInterim, nextInterim time.Time
 	nextThresholds           time.Duration // when the timeline next gets the thresholds so far
 }
@@ -65,14 +69,13 @@ type collector struct {
 const thresholdsInterval = 3 * time.Second
 
 func newCollector(
-	generators fleet, clk *clock.Run, log *slog.Logger, end *ending, j *judge.Judge, s *samplers, out *output,
+	generators fleet, clk *clock.Run, log *slog.Logger, end *ending, s *samplers, out *output,
 ) *collector {
 	return &collector{
 		generators: generators,
 		clock:      clk,
 		log:        log,
 		end:        end,
-		judge:      j,
 		samplers:   s,
 		out:        out,
 		declined:   make(chan *observation.Declined, 1),
@@ -83,7 +86,8 @@ func newCollector(
 
 // startRounds begins the rounds. It must be called before the first member starts, because that member may get a backlog of any
 // size.
-func (c *collector) startRounds(a *accounting.Aggregator) {
+func (c *collector) startRounds(a *accounting.Aggregator, setup *history.Setup) {
+	c.history = newHistoryLog(setup)
 	c.accounting = a
 	c.ledger = a.Ledger
 	c.running.Go(c.runRounds)
@@ -162,6 +166,8 @@ func (c *collector) runRound(request observation.Request) time.Duration {
 			c.end.fail(i18n.MessageOf(err))
 		}
 		c.abandonFailedGenerators(reports, request.At)
+		c.history.recordSpans(c.accounting.TakeSpans())
+		c.announceOutages(request.At)
 		if !isStale {
 			return request.At
 		}
@@ -299,14 +305,18 @@ func (c *collector) runIntervals(length time.Duration) {
 		if !isLast && c.clock.Elapsed() < intervalEnd { // only a window or a phase has ended
 			c.view(func(a *accounting.Aggregator) {
 				c.runRound(observation.Request{Tallies: true})
-				a.Collect(false, c.judge.AddWindow)
+				a.Collect(false, c.recordWindow)
 			})
 			continue
 		}
 
 		var snapshot results.Snapshot
-		var ended judge.Interval
-		c.view(func(*accounting.Aggregator) { snapshot, ended = c.endInterval(isLast) })
+		var ended history.Interval
+		var entries []history.Entry
+		c.view(func(*accounting.Aggregator) {
+			snapshot, ended = c.endInterval(isLast)
+			entries = c.history.takeUnsaved()
+		})
 		if c.hasPanicked() {
 			return
 		}
@@ -315,7 +325,7 @@ func (c *collector) runIntervals(length time.Duration) {
 			c.samplers.target.Finish(context.Background())
 		}
 		c.samplers.addNodeSamples(&snapshot.Point)
-		c.out.addInterval(snapshot, ended.From, ended.To, c.ledger)
+		c.out.addInterval(snapshot, entries, ended.From, ended.To, c.ledger)
 		if isLast {
 			return
 		}
@@ -325,19 +335,21 @@ func (c *collector) runIntervals(length time.Duration) {
 
 // endInterval closes the current interval, and stops the run if the judge says so. The run is not stopped during the
 // drain, because the drain puts no more load on the target. The caller holds c.mu.
-func (c *collector) endInterval(isLast bool) (results.Snapshot, judge.Interval) {
+func (c *collector) endInterval(isLast bool) (results.Snapshot, history.Interval) {
 	now := c.runRound(observation.Request{EndsInterval: true})
-	c.accounting.Collect(isLast, c.judge.AddWindow)
-	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
+	c.accounting.Collect(isLast, c.recordWindow)
+	if isLast { // no later report can prolong an outage
+		c.announceOutages(history.Never)
+	}
 	sampled := c.samplers.takePoint()
 	ownLags := maps.Clone(sampled.Lag) // the accounting adds the watched groups, which addOffsets checks
 	snapshot, ended := c.accounting.EndInterval(sampled)
 
 	if now >= c.nextThresholds {
-		snapshot.Point.Thresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow)
+		snapshot.Point.Thresholds = c.history.Judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow)
 		c.nextThresholds = now + thresholdsInterval
 	}
-	c.judge.AddInterval(ended)
+	c.history.record(history.Entry{Sends: &ended})
 
 	if now < c.clock.LoadEnd() && !c.clock.IsStopped() {
 		c.updateInterim()
@@ -345,7 +357,7 @@ func (c *collector) endInterval(isLast bool) (results.Snapshot, judge.Interval) 
 		for _, group := range slices.Sorted(maps.Keys(ownLags)) {
 			c.checkLag(group, ownLags[group])
 		}
-		if abort := c.judge.Abort(c.accounting.OpenWindow); !abort.Reason.IsZero() {
+		if abort := c.history.Judge.Abort(c.accounting.OpenWindow); !abort.Reason.IsZero() {
 			c.end.stop(abort)
 		}
 	}
@@ -370,7 +382,7 @@ func (c *collector) checkLag(group string, messages int64) {
 
 	now := c.clock.Elapsed()
 	reading := judge.LagReading{Group: group, Phase: c.clock.Phases[c.clock.PhaseAt(now)].Name, At: now, Lag: messages}
-	if abort := c.judge.AbortOnLag(reading); !abort.Reason.IsZero() {
+	if abort := c.history.Judge.AbortOnLag(reading); !abort.Reason.IsZero() {
 		c.end.stop(abort)
 	}
 }
@@ -382,7 +394,7 @@ func (c *collector) isLoading() bool {
 
 // checkMatches stops a load whose results could never be matched. The caller holds c.mu.
 func (c *collector) checkMatches(now time.Duration) {
-	if reason := c.judge.CheckMatches(now, c.accounting.Matches); !reason.IsZero() {
+	if reason := c.history.Judge.CheckMatches(now, c.accounting.Matches); !reason.IsZero() {
 		c.end.abort(reason)
 	}
 }
@@ -391,7 +403,7 @@ func (c *collector) checkMatches(now time.Duration) {
 // ledgerSaveFactor.
 func (c *collector) updateInterim() {
 	began := c.clock.Timestamp()
-	if !c.judge.NeedsLedger() || began.Before(c.nextInterim) {
+	if !c.history.Judge.NeedsLedger() || began.Before(c.nextInterim) {
 		return
 	}
 
@@ -405,40 +417,44 @@ func (c *collector) updateInterim() {
 		c.end.abort(i18n.MessageOf(err))
 	}
 
-	c.judge.AddLedger(interim)
+	c.history.Judge.AddLedger(interim)
 	c.lastInterim = c.clock.Timestamp()
 	c.nextInterim = began.Add(ledgerSaveFactor * c.clock.Since(began))
 }
 
 // hasSendsTo calls judge.Judge.HasSendsTo with all sends so far.
 func (c *collector) hasSendsTo(broker string) (hasSends bool) {
-	c.viewWithSends(func() { hasSends = c.judge.HasSendsTo(broker) })
+	c.viewWithSends(func() { hasSends = c.history.Judge.HasSendsTo(broker) })
 	return hasSends
 }
 
-// beginFault tells the judge that a planned fault begins, and returns a function that tells it that the fault is over. broker
-// is as for judge.Judge.BeginFault.
-func (c *collector) beginFault(broker string) (end func()) {
-	var endFault func()
-	c.viewWithSends(func() { endFault = c.judge.BeginFault(broker) })
-	return func() { c.viewWithSends(endFault) }
+// recordEvent adds a report of an event to the history.
+func (c *collector) recordEvent(event history.Event) {
+	c.view(func(*accounting.Aggregator) { c.history.record(history.Entry{Event: &event}) })
 }
 
-// followRecovery passes the sends to the judge at short intervals, until ctx ends. The intervals of the timeline are too
-// long to tell the errors of a fault from those that begin soon after the recovery.
-func (c *collector) followRecovery(ctx context.Context) {
-	for clock.Sleep(longRound, ctx.Done()) {
-		c.viewWithSends(func() {})
+// recordWindow adds a window that has ended to the history. The caller holds c.mu.
+func (c *collector) recordWindow(threshold int, window *history.Window) {
+	c.history.record(history.Entry{Window: c.history.Judge.MeasureWindow(threshold, window)})
+}
+
+// announceOutages passes the beginnings and ends of outages to the live view. The caller holds c.mu.
+func (c *collector) announceOutages(now time.Duration) {
+	for _, event := range c.history.reviewOutages(now, c.ledger) {
+		c.samplers.live.addObserved(event)
+		if !event.Detail.IsDueToPlan() {
+			c.accounting.ExpectRestart()
+		}
 	}
 }
 
-// viewWithSends gives the judge the sends that have ended so far in the current interval, and then
+// viewWithSends records the sends that have ended so far in the current interval, and then
 // calls f as view does.
 func (c *collector) viewWithSends(f func()) {
 	c.view(func(*accounting.Aggregator) {
 		c.runRound(observation.Request{Tallies: true})
-		c.accounting.Collect(false, c.judge.AddWindow)
-		c.judge.AddInterval(c.accounting.TakeSends())
+		c.accounting.Collect(false, c.recordWindow)
+		c.history.record(history.Entry{Sends: new(c.accounting.TakeSends())})
 		f()
 	})
 }
@@ -458,18 +474,20 @@ func (c *collector) recordFailedRequest(op driver.Op, err error) {
 }
 
 // finish writes what remains after close, and completes run; see accounting.Aggregator.Finish.
-func (c *collector) finish(run *results.Run, consumedAll []bool) *judge.Measurement {
+func (c *collector) finish(plan *workloads.Plan, run *results.Run, consumedAll []bool) *analysis.Measurement {
 	c.out.saveLedger(c.ledger) // if the summary panics, the report has only this file
-	measured, evidence := c.accounting.Finish(run, consumedAll, c.end.isAborted())
+	evidence := c.accounting.Finish(run, consumedAll, c.end.isAborted())
 	run.Nodes = mergeNodes(c.samplers.usage.Nodes(), run.Nodes)
 	run.Replication = c.samplers.slaves.summary()
 
 	// An error during the load has stopped the run, and is its cause already.
-	if err := c.out.finish(c.accounting); err != nil && c.end.cause().Reason.Code != "results.writeFailed" {
+	if err := c.out.finish(c.accounting, c.history.takeUnsaved()); err != nil && c.end.cause().Reason.Code != "results.writeFailed" {
 		failure := i18n.Coded("results.writeFailedAtEnd", "the final results could not be written (%v)", err)
 		evidence.Failures = append(evidence.Failures, failure.Advise("advice.space", "free disk space or choose another --out"))
 	}
-	return &judge.Measurement{Case: *measured, Evidence: *evidence, Judge: c.judge}
+
+	measured := judge.Case{Plan: plan, Run: run, Points: c.accounting.Points(), Samples: c.accounting.Samples}
+	return &analysis.Measurement{Case: measured, Evidence: *evidence, Stream: c.history.Stream}
 }
 
 // mergeNodes returns the nodes whose resources were monitored, with what the caller has said about them, followed by the
@@ -488,4 +506,14 @@ func mergeNodes(monitored, described []results.Node) []results.Node {
 	}
 
 	return monitored
+}
+
+// isInjecting reports whether the history has a fault of a node that is not over.
+func (c *collector) isInjecting(node string) (has bool) {
+	c.view(func(*accounting.Aggregator) {
+		has = slices.ContainsFunc(c.history.events, func(e history.Event) bool {
+			return e.Kind == history.Fault && e.To == history.Never && (e.Subject == node || faults.SelectsAll(e.Subject))
+		})
+	})
+	return has
 }

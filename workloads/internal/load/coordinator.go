@@ -14,7 +14,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/analysis"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/failover"
@@ -68,7 +69,7 @@ type coordinator struct {
 }
 
 // run makes the measurement. Its stages are in setup.go, in this file, and in evidence.go.
-func (co *coordinator) run(ctx context.Context) (m *judge.Measurement, err error) {
+func (co *coordinator) run(ctx context.Context) (m *analysis.Measurement, err error) {
 	defer func() {
 		display := co.collector.out.display
 		display.Flush()
@@ -156,7 +157,7 @@ func (co *coordinator) runLoad(ctx context.Context) {
 	running.Go(func() {
 		co.awaitSent()
 		co.afterDrain = co.newDrain().run()
-		co.end.stop(judge.Abort{})
+		co.end.stop(history.Abort{})
 	})
 
 	co.awaitStop(ctx)

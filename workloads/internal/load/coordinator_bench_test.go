@@ -19,7 +19,6 @@ import (
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/observation"
-	"rmqbench/workloads/internal/load/outage"
 	"rmqbench/workloads/internal/load/recorder"
 	"rmqbench/workloads/internal/payload"
 	"rmqbench/workloads/internal/rpc"

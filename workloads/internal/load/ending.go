@@ -8,7 +8,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/clock"
 )
 
@@ -16,11 +16,11 @@ import (
 type ending struct {
 	clock *clock.Run
 	mu    sync.Mutex
-	why   judge.Abort
+	why   history.Abort
 }
 
 // stop ends the load. why is zero if the run is complete. Only the first call has an effect.
-func (e *ending) stop(why judge.Abort) {
+func (e *ending) stop(why history.Abort) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if !e.clock.IsStopped() {
@@ -30,7 +30,7 @@ func (e *ending) stop(why judge.Abort) {
 }
 
 // abort stops the run for a cause other than a threshold.
-func (e *ending) abort(why i18n.Message) { e.stop(judge.Abort{Reason: why}) }
+func (e *ending) abort(why i18n.Message) { e.stop(history.Abort{Reason: why}) }
 
 // fail is like abort, for lost observations. Unlike abort, it makes the run incomplete even if the
 // drain has already ended.
@@ -43,7 +43,7 @@ func (e *ending) fail(why i18n.Message) {
 	}
 }
 
-func (e *ending) cause() judge.Abort {
+func (e *ending) cause() history.Abort {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.why

@@ -8,13 +8,15 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/clock"
 )
 
 // eventLog runs the events of a run and records their results. It is safe for concurrent use.
 type eventLog struct {
-	clock *clock.Run
-	live  *liveLog
+	clock  *clock.Run
+	live   *liveLog
+	record func(history.Event)
 
 	running sync.WaitGroup // the events, and what they have left to do in the background
 	done    atomic.Bool    // all events of the plan are over
@@ -23,7 +25,9 @@ type eventLog struct {
 	events []results.Event // in the order of time
 }
 
-func newEventLog(clk *clock.Run, live *liveLog) *eventLog { return &eventLog{clock: clk, live: live} }
+func newEventLog(clk *clock.Run, live *liveLog, record func(history.Event)) *eventLog {
+	return &eventLog{clock: clk, live: live, record: record}
+}
 
 // startEvent runs do in the background and records its result.
 func (l *eventLog) startEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
@@ -33,7 +37,10 @@ func (l *eventLog) startEvent(at time.Duration, ev results.Event, do func() (i18
 // runEvent runs do and records its result.
 func (l *eventLog) runEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
 	ev.AtMillis = at.Milliseconds()
+	l.recordStep(ev, at, history.Never)
 	text, err := do()
+	l.recordStep(ev, at, l.clock.Elapsed())
+
 	ev.TookMillis = max(0, l.clock.Elapsed()-at).Milliseconds() // a fault is prepared before it is due
 	if err != nil {
 		ev.Failed = true
@@ -49,6 +56,13 @@ func (l *eventLog) runEvent(at time.Duration, ev results.Event, do func() (i18n.
 		l.announceEvent(ev, text)
 	case ev.Rewind != nil:
 		l.announceEvent(ev, describeReplay(ev.Rewind))
+	}
+}
+
+// recordStep adds an event of a group to the history. A fault records itself, because only it knows its node.
+func (l *eventLog) recordStep(ev results.Event, from, to time.Duration) {
+	if ev.Group != "" {
+		l.record(history.Event{Kind: history.GroupStep, Action: ev.What, Subject: ev.Group, NotBefore: from, From: from, To: to})
 	}
 }
 

@@ -125,6 +125,7 @@ func (s *scheduler) pauseGroup(at time.Duration, p *workloads.Pause) {
 	s.collector.recordAfterRound(func(a *accounting.Aggregator) { a.Pause(g.index, pause.Until) })
 
 	ev := results.Event{AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds()}
+	s.events.recordStep(ev, at, pause.Until)
 	ev.Result = i18n.Coded("event.paused", "consumed nothing for %s", p.For)
 	s.events.addEvent(ev)
 	s.events.announceEvent(ev, i18n.Coded("live.paused", "consumes nothing for %s", p.For))

@@ -3,34 +3,22 @@ package load
 import (
 	"context"
 	"errors"
-	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/analysis"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/accounting"
-	"rmqbench/workloads/internal/load/failover"
-	"rmqbench/workloads/internal/load/outage"
 	"rmqbench/workloads/internal/load/probe"
 	"rmqbench/workloads/internal/load/readback"
 )
 
 // gatherEvidence finds out what has become of the remaining messages and whether the brokers still serve, and returns the
 // measurement. It returns nil if the accounting has panicked.
-func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
+func (co *coordinator) gatherEvidence(ctx context.Context) *analysis.Measurement {
 	// The timeline ends first, so that the following requests do not count as the work of the load.
-	var outages []results.Outage
-	var outageTotals map[string]results.OutageTotals
-	var disruptions []results.Disruption
-	var ranges []outage.Range
 	var work accounting.Work
-	co.collector.view(func(a *accounting.Aggregator) {
-		outages, outageTotals = a.FinishOutages()
-		disruptions = a.Disruptions()
-		ranges = a.OutageRanges()
-		work = a.Work()
-	})
+	co.collector.view(func(a *accounting.Aggregator) { work = a.Work() })
 	co.collector.close()
 	if co.collector.hasPanicked() {
 		return nil
@@ -39,6 +27,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	// The lag is read after the read-back, so that it includes every message that the read-back has found. The probe comes
 	// last, because its messages add to the lag.
 	groups := co.inspectGroups()
+	outages := co.collector.history.Outages.All()
 	readErr := co.newLossCheck().run(ctx, outages)
 	consumedAll := make([]bool, len(co.groups))
 	var unreachable bool
@@ -47,72 +36,56 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	}
 	endState := co.inspectBrokers(ctx, unreachable || isReadFailure(readErr))
 
-	m := co.collector.finish(co.cfg.Record, consumedAll)
+	m := co.collector.finish(co.plan, co.cfg.Record, consumedAll)
 	run := m.Run
 	run.Events = co.events.results()
 	run.Faults = co.faults.results()
 	if co.nodeDeath != nil {
 		run.Faults = append(run.Faults, *co.nodeDeath)
 	}
-	run.Outages = outages
-	run.OutageTotals = outageTotals
-	run.Disruptions = disruptions
-	failover.Attribute(run, ranges)
+
+	m.Faults = run.Faults
+	m.MissingAfter = map[int64]*int64{}
+	for _, o := range outages {
+		if o.Missing != nil {
+			m.MissingAfter[o.AtMillis] = o.Missing
+		}
+	}
 	co.generators.describeClocks(co.clock, run.Generators)
 
 	m.Driver = co.cfg.DriverName
 	m.Abort = co.end.cause()
 	m.Stopped = co.clock.StoppedAt()
-	m.ServedAgain = co.servedAgainByGroup(ranges)
 	m.End = endState
 	m.Groups = groups
 	m.Receiving = co.afterDrain.wasReceiving
 	m.Answering = co.afterDrain.wasAnswering || work.Results > co.afterDrain.results // the last reports come after the drain
 	m.LongestDelay = co.layout.LongestDelay()
 	m.TargetNotes = co.faults.notes
-	m.Notes = append(co.sharing.describeBlindSpots(), describeSparseRanges(co.layout, run)...)
+	m.Notes = append(co.sharing.describeBlindSpots(), describeSparseRanges(co.layout, outages)...)
 
 	m.CannotRead = !co.topics.CanRead() || readback.IsDenied(readErr)
 	m.Expired = errors.Is(readErr, readback.ErrExpired)
 	if isReadFailure(readErr) {
-		m.ReadBackErr = readErr
+		m.ReadBackErr = i18n.MessageOf(readErr)
 	}
 
 	return m
 }
 
-// servedAgainByGroup returns judge.Evidence.ServedAgain.
-func (co *coordinator) servedAgainByGroup(ranges []outage.Range) map[judge.FaultGroup]time.Duration {
-	var groupOf []string // by the number of a producer within its generator
-	for _, p := range co.layout.Plan.Producers {
-		for range max(1, p.Count) {
-			groupOf = append(groupOf, p.Name)
-		}
-	}
-
-	latest := map[judge.FaultGroup]time.Duration{}
-	for _, r := range ranges {
-		for producer, at := range r.ServedAgain {
-			key := judge.FaultGroup{FaultMillis: r.FaultMillis, Group: groupOf[producer%len(groupOf)]}
-			latest[key] = max(latest[key], at)
-		}
-	}
-	return latest
-}
-
 // inspectGroups reads the dead letter queues for the last time, and tells the ledger which groups the plan keeps from
 // consuming at the end.
-func (co *coordinator) inspectGroups() []judge.GroupEvidence {
+func (co *coordinator) inspectGroups() []history.GroupEvidence {
 	co.deadLetters.awaitRead()
 
-	all := make([]judge.GroupEvidence, len(co.groups))
+	all := make([]history.GroupEvidence, len(co.groups))
 	if co.nodeDeath != nil {
 		return all
 	}
 
 	end := co.clock.StoppedAt()
 	for i, unread := range co.deadLetters.readQueues() {
-		all[i] = judge.GroupEvidence{Shared: co.groups[i].sharing.shared.Load(), DeadLettersUnread: unread}
+		all[i] = history.GroupEvidence{Shared: co.groups[i].sharing.shared.Load(), DeadLettersUnread: unread}
 		co.collector.view(func(a *accounting.Aggregator) {
 			if a.ConsumingSince(i, end) > end {
 				a.Ledger.MarkAway(i)
@@ -123,9 +96,9 @@ func (co *coordinator) inspectGroups() []judge.GroupEvidence {
 	return all
 }
 
-// inspectBrokers returns the state of the target after the load. unreachable is as in judge.EndState.
-func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) judge.EndState {
-	state := judge.EndState{
+// inspectBrokers returns the state of the target after the load. unreachable is as in history.EndState.
+func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) history.EndState {
+	state := history.EndState{
 		Down:        co.faults.down,
 		LeftDown:    co.faults.leftDown,
 		Unrouted:    co.route.absentBrokers(),
@@ -135,6 +108,12 @@ func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) jud
 		state.Down = append(state.Down, co.nodeDeath.Target)
 	}
 
+	if nodes := co.collector.samplers.nodeStates; nodes != nil && !co.end.isAborted() {
+		pollCtx, cancel := context.WithTimeout(ctx, lagTimeout)
+		defer cancel()
+		nodes.poll(pollCtx)
+	}
+
 	// In a topic that the run has not created, others would consume the messages of a probe.
 	producerGroups := co.provisioner.ProducersOfOwnTopics()
 	if len(producerGroups) == 0 || co.end.isAborted() {
@@ -142,7 +121,7 @@ func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) jud
 	}
 
 	total, _ := co.collector.ledger.Progress()
-	probed, err := co.runProbe(ctx, producerGroups, co.collector.judge.CountBrokers(&state), total.Sent)
+	probed, err := co.runProbe(ctx, producerGroups, co.collector.history.Judge.CountBrokers(&state), total.Sent)
 	state.Probe = probed.ByBroker
 	state.ProbeError = probed.LastError
 	if ctx.Err() != nil {

@@ -14,12 +14,12 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/failover"
 	"rmqbench/workloads/internal/load/layout"
-	"rmqbench/workloads/internal/load/outage"
 	"rmqbench/workloads/internal/resources"
 )
 
@@ -73,6 +73,8 @@ func (e *Effect) addNotes(f *results.Fault, lasted time.Duration) {
 const (
 	faultLead         = 500 * time.Millisecond // how long before a fault the cluster is watched
 	faultPollInterval = 50 * time.Millisecond
+	// quietPeriod is how long the probes go on after the last stall. It exceeds the default send timeout.
+	quietPeriod = 5 * time.Second
 	// maxUnstatedUncertainty is the longest injection time that gets no note. It is close to the uncertainty of the
 	// probes, which the steps of a fault state anyway.
 	maxUnstatedUncertainty = 10 * time.Millisecond
@@ -193,7 +195,14 @@ func (r *faultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 
 	resolved := *f
 	resolved.Target = target.Name
-	endFault := r.collector.beginFault(r.affectedBroker(target.Name))
+	event := r.newEvent(resolved)
+	r.collector.recordEvent(event)
+	endFault := func() {
+		event.To = r.clock.Elapsed()
+		r.collector.viewWithSends(func() {}) // the sends so far are those during the fault
+		r.collector.recordEvent(event)
+	}
+
 	effect, err := r.injector.Fault(ctx, resolved)
 	if err != nil {
 		endFault()
@@ -202,7 +211,10 @@ func (r *faultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 	}
 
 	injectedAt := effect.At.Sub(r.clock.Start)
-	r.collector.view(func(a *accounting.Aggregator) { a.AddFault(target.Broker, injectedAt) })
+	event.From = injectedAt
+	r.collector.recordEvent(event)
+	r.collector.view((*accounting.Aggregator).CountFault)
+
 	live := &liveFault{action: string(f.Action), node: target.Name}
 	r.live.beginFault(live, target.Role, injectedAt)
 
@@ -218,8 +230,6 @@ func (r *faultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 		err = errLeftDown
 	} else {
 		endFault()
-		r.collector.view(func(a *accounting.Aggregator) { a.EndFault(injectedAt, r.clock.Elapsed()) })
-		watching.Go(func() { r.collector.followRecovery(watchCtx) })
 	}
 	r.expectRedelivery(1)
 
@@ -242,6 +252,18 @@ func (r *faultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 	return err
 }
 
+// newEvent returns the event of a fault that is about to be injected into a named node.
+func (r *faultRunner) newEvent(f faults.Fault) history.Event {
+	event := history.Event{Kind: history.Fault, Action: string(f.Action), Subject: f.Target, Broker: r.affectedBroker(f.Target)}
+
+	// The sends so far get an interval of their own, so that the fault excuses none of their errors.
+	r.collector.viewWithSends(func() {})
+	event.NotBefore = r.clock.Elapsed()
+	event.From = event.NotBefore
+	event.To = history.Never
+	return event
+}
+
 func newFaultResult(f *faults.Fault, target failover.Target, injectedAt time.Duration) results.Fault {
 	return results.Fault{
 		Action:    string(f.Action),
@@ -256,14 +278,14 @@ func newFaultResult(f *faults.Fault, target failover.Target, injectedAt time.Dur
 	}
 }
 
-// affectedBroker returns the broker on which a fault of a node can cause errors, or results.Unattributed for any. Without
+// affectedBroker returns the broker on which a fault of a node can cause errors, or "" for any. Without
 // routes, only the results of the sends show that the clients know the broker by the name that it has in the profile.
 func (r *faultRunner) affectedBroker(node string) string {
 	names := r.nodes.brokersOf(node)
 	if len(names) == 1 && (r.hasRoutes || r.collector.hasSendsTo(names[0])) {
 		return names[0]
 	}
-	return results.Unattributed
+	return ""
 }
 
 // maxFailoverRebalances bounds the rebalances that one failover excuses in a group.
@@ -306,11 +328,11 @@ func (r *faultRunner) expectRedeliveryOnFailover(ctx context.Context, watch *fai
 	}
 }
 
-// awaitRecovery returns when no client has been stalled for outage.RecoveryQuietPeriod, when the next fault is due,
+// awaitRecovery returns when no client has been stalled for quietPeriod, when the next fault is due,
 // or when the run is over.
 func (r *faultRunner) awaitRecovery(watch *failover.Watch) {
 	quietSince := r.clock.Elapsed()
-	for r.clock.Elapsed()-quietSince < outage.RecoveryQuietPeriod {
+	for r.clock.Elapsed()-quietSince < quietPeriod {
 		if watch.Superseded() || !r.clock.WaitUntil(r.clock.Elapsed()+faultPollInterval) {
 			return
 		}
@@ -322,7 +344,7 @@ func (r *faultRunner) awaitRecovery(watch *failover.Watch) {
 
 // areClientsStalled reports whether the workload's clients or the probes of a fault are not being served.
 func (r *faultRunner) areClientsStalled(watch *failover.Watch) (stalled bool) {
-	r.collector.view(func(a *accounting.Aggregator) { stalled = a.HasOngoingOutage() })
+	r.collector.view(func(*accounting.Aggregator) { stalled = r.collector.history.hasOngoingOutage() })
 	return stalled || watch.ProbesStalled()
 }
 
@@ -359,7 +381,7 @@ type faultLog struct {
 	mu             sync.Mutex
 	watched        []watchedFault // in the order in which they ended
 	notes          []i18n.Message // findings about the target, for the verdict; the measurement stays valid
-	down, leftDown []string       // as in judge.EndState
+	down, leftDown []string       // as in history.EndState
 }
 
 // watchedFault is the result of a fault whose observation has ended.

@@ -13,6 +13,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/generator"
@@ -165,6 +166,8 @@ func (g *consumerGroup) awaitJoined(ctx context.Context, text i18n.Message, join
 	if err == nil {
 		err = g.awaitReady(ctx, joined)
 	}
+	g.collector.view(func(a *accounting.Aggregator) { a.EndStart(g.index) })
+
 	if err != nil && g.clock.IsStopped() {
 		return text.And(i18n.Coded("members.unassigned", "the run ended before the new members had queues")), nil
 	}
@@ -294,7 +297,6 @@ func (g *consumerGroup) forgetMember(m *member) {
 // closeMember closes a member, which commits its offsets. A generator that has stopped closes its members itself.
 func (g *consumerGroup) closeMember(m *member) error {
 	g.forgetMember(m)
-	g.collector.view(func(a *accounting.Aggregator) { a.RemoveMember(g.index, m.Number) })
 
 	if err := m.host.Leave(context.Background(), m.MemberID); !errors.Is(err, generator.ErrStopped) {
 		return m.host.annotateError(err)
@@ -322,7 +324,7 @@ func (g *consumerGroup) awaitReady(ctx context.Context, members []*member) error
 	if err != nil && ctx.Err() == nil {
 		for _, clientErr := range accounting.ClientErrors(&g.collector.errors, g.protocol) {
 			if clientErr.Until.After(began) {
-				err = i18n.Errorf("%w; %s", err, clientErr.Note())
+				err = i18n.Errorf("%w; %s", err, judge.DescribeErrors(&clientErr))
 			}
 		}
 	}

@@ -2,7 +2,6 @@ package load
 
 import (
 	"cmp"
-	"context"
 	"reflect"
 	"slices"
 	"sync"
@@ -11,7 +10,6 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/load/clock"
 )
 
 // liveLog has what the next interval reports besides its measurements: new events, and the state of the nodes.
@@ -101,6 +99,7 @@ func (l *liveLog) markDown(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if i := slices.IndexFunc(l.nodes, func(n results.NodeState) bool { return n.Name == name }); i >= 0 {
+		l.nodes = slices.Clone(l.nodes) // the nodeWatcher may be reading them
 		l.nodes[i].Up = new(false)
 		l.nodes[i].Role = ""
 	}
@@ -130,33 +129,21 @@ func (l *liveLog) take() (events []results.LiveEvent, nodes []results.NodeState)
 	return events, nodes
 }
 
-// The nodes are polled often only while a fault is watched, because each poll connects to several nodes.
-const (
-	nodePollInterval = 500 * time.Millisecond
-	nodeIdleInterval = 5 * time.Second
-)
+func (l *liveLog) setNodes(nodes []results.NodeState) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.nodes = nodes
+}
 
-// pollNodes keeps the state of the nodes current until ctx ends. Nothing waits for a slow poll.
-func (l *liveLog) pollNodes(ctx context.Context, poll func(context.Context) []results.NodeState) {
-	if poll == nil {
-		return
-	}
+func (l *liveLog) isFaultWatched() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.faults) > 0
+}
 
-	var lastPoll time.Time
-	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
-		l.mu.Lock()
-		isFaultWatched := len(l.faults) > 0
-		l.mu.Unlock()
-
-		if !isFaultWatched && time.Since(lastPoll) < nodeIdleInterval {
-			continue
-		}
-
-		nodes := poll(ctx)
-
-		l.mu.Lock()
-		l.nodes = nodes
-		lastPoll = time.Now()
-		l.mu.Unlock()
-	}
+// hasFaultOn reports whether a fault of a node is being watched.
+func (l *liveLog) hasFaultOn(node string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.faults, func(f *liveFault) bool { return f.node == node || faults.SelectsAll(f.node) })
 }

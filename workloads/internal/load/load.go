@@ -1,7 +1,7 @@
 // Package load runs a plan against a running cluster and measures the result. It reaches the cluster only
 // through package driver, and knows no wire protocol or response code. Data flows one way:
 //
-//	Plan → coordinator ──commands──→ generator × N ──reports──→ accounting → Run → judge
+//	Plan → coordinator ──commands──→ generator × N ──reports──→ accounting → history → analysis
 //	            └────────── events, faults, broker samples ──────────↗
 //
 // This package is the coordinator. It decides everything that happens once: the set-up, events, faults, the end of phases
@@ -22,6 +22,7 @@ package load
 import (
 	"cmp"
 	"context"
+	"io"
 	"log/slog"
 	"time"
 
@@ -32,7 +33,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/generator"
 	"rmqbench/workloads/internal/load/layout"
@@ -123,6 +124,8 @@ type Reporting struct {
 	Ledger string
 	// Out receives the timeline and the histograms during the run.
 	Out Sink
+	// History receives the history during the run. The caller appends the evidence, once it has added its own.
+	History io.Writer
 
 	Progress   func(results.Snapshot) // is called once an interval
 	Notice     func(i18n.Message)     // receives remarks before and after the load
@@ -153,7 +156,7 @@ func Run(ctx context.Context, cfg Config) (*results.Run, error) {
 //
 // Measure ends early when ctx ends, a node dies, the sink fails or a threshold stops the run. The result then has what was
 // measured until then. All goroutines have ended when Measure returns.
-func Measure(ctx context.Context, cfg Config) (*judge.Measurement, error) {
+func Measure(ctx context.Context, cfg Config) (*analysis.Measurement, error) {
 	l, err := cfg.complete()
 	if err != nil {
 		return nil, err

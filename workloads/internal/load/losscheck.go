@@ -17,7 +17,6 @@ import (
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
-	"rmqbench/workloads/internal/load/failover"
 	"rmqbench/workloads/internal/load/generator"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/readback"
@@ -98,7 +97,9 @@ func (c *lossCheck) run(ctx context.Context, outages []results.Outage) error {
 func (c *lossCheck) unplannedOutages(outages []results.Outage) (unplanned []*results.Outage) {
 	for i := range outages {
 		outage := &outages[i]
-		mayHaveCaused := func(f watchedFault) bool { return failover.MayHaveBegun(&f.Fault, outage) }
+		mayHaveCaused := func(f watchedFault) bool {
+			return slices.ContainsFunc(outage.Events, func(e results.OutageEvent) bool { return e.Is(&f.Fault) })
+		}
 		if outage.Clients == results.Producers && !slices.ContainsFunc(c.faults.watched, mayHaveCaused) {
 			unplanned = append(unplanned, outage)
 		}
@@ -214,8 +215,11 @@ func (c *lossCheck) markUnread(readErr error) {
 
 // attributeToOutage is recordMissing for an outage that no fault explains.
 func (c *lossCheck) attributeToOutage(ctx context.Context, o *results.Outage, found []ledger.SequenceSet) {
-	var f watchedFault
-	c.collector.view(func(a *accounting.Aggregator) { f.acked = a.AckedBy(o) })
+	f := watchedFault{acked: c.collector.history.acked[o.AtMillis]}
+	if f.acked == nil { // the outage has not ended, or there were too many
+		f.acked = c.collector.ledger.SnapshotAcked()
+	}
+
 	c.recordMissing(ctx, &f, found)
 	o.Missing = new(f.MissingCount)
 

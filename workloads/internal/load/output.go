@@ -3,11 +3,13 @@ package load
 import (
 	"cmp"
 	"context"
+	"io"
 	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/spool"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
@@ -28,10 +30,11 @@ const (
 // and neither of these can stall the other. A display that is too slow misses intervals. The files never do: the run ends
 // if the disk is too slow, or at its first error.
 type output struct {
-	sink       Sink // sink, progress and ledgerPath are optional; see Config
+	sink       Sink // sink, progress, ledgerPath and history are optional; see Config
 	progress   func(results.Snapshot)
 	notice     func(i18n.Message)
 	ledgerPath string
+	history    io.Writer
 
 	clock         *clock.Run
 	end           *ending
@@ -48,6 +51,7 @@ func newOutput(cfg Config, c *clock.Run, end *ending) *output {
 		progress:   cfg.Progress,
 		notice:     cfg.Notice,
 		ledgerPath: cfg.Ledger,
+		history:    cfg.History,
 		clock:      c,
 		end:        end,
 		disk:       spool.New(maxSpooled),
@@ -64,11 +68,12 @@ func (o *output) show(callback func()) {
 func (o *output) showNotice(m i18n.Message) { o.show(func() { o.notice(m) }) }
 
 // addInterval passes an interval on to the disk and to the display.
-func (o *output) addInterval(s results.Snapshot, from, to time.Duration, l *ledger.Ledger) {
+func (o *output) addInterval(s results.Snapshot, entries []history.Entry, from, to time.Duration, l *ledger.Ledger) {
 	// writing ends when the interval is on the disk, or when the display has waited long enough.
 	writing, written := context.WithTimeout(context.Background(), maxDisplayDelay)
 	isFull := o.disk.Add(func() {
 		defer written()
+		o.writeHistory(entries)
 		o.writeInterval(s, from, to, l)
 	})
 	if isFull {
@@ -106,6 +111,12 @@ func (o *output) writeInterval(s results.Snapshot, from, to time.Duration, l *le
 	}
 }
 
+func (o *output) writeHistory(entries []history.Entry) {
+	if o.history != nil && o.err == nil && len(entries) > 0 {
+		o.err = history.Write(o.history, entries...)
+	}
+}
+
 func (o *output) saveLedger(l *ledger.Ledger) {
 	if now := o.clock.Now(); o.ledgerPath != "" {
 		o.err = cmp.Or(o.err, l.Save(o.ledgerPath, now))
@@ -121,7 +132,8 @@ func ledgerSaveDelay(took time.Duration) time.Duration {
 
 // finish writes the final ledger and the histograms of whole phases. It returns the first error of the run. The disk's
 // queue must have been flushed.
-func (o *output) finish(a *accounting.Aggregator) error {
+func (o *output) finish(a *accounting.Aggregator, unsaved []history.Entry) error {
+	o.writeHistory(unsaved)
 	o.saveLedger(a.Ledger)
 	if o.sink == nil || o.err != nil {
 		return o.err

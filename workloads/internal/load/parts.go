@@ -1,8 +1,10 @@
 package load
 
 import (
+	"time"
+
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/generator"
@@ -34,22 +36,24 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 	}
 
 	samplers := &samplers{
-		lag:        newLagPoller(admin.lag, l),
-		slaves:     newReplicaPoller(admin.replication, clk, replicaInterval(cfg.Plan, cfg.HasOtherUsers)),
-		live:       co.live,
-		nodes:      cfg.Nodes,
-		nodeStates: cfg.NodeStates,
-		target:     cfg.Sampler,
+		lag:    newLagPoller(admin.lag, l),
+		slaves: newReplicaPoller(admin.replication, clk, replicaInterval(cfg.Plan, cfg.HasOtherUsers)),
+		live:   co.live,
+		nodes:  cfg.Nodes,
+		target: cfg.Sampler,
 	}
 	out := newOutput(cfg, clk, co.end)
-	co.collector = newCollector(generators, clk, cfg.Log, co.end, judge.New(cfg.Plan, cfg.AbortAfter), samplers, out)
+	co.collector = newCollector(generators, clk, cfg.Log, co.end, samplers, out)
 	for i := range cfg.Plan.Consumers {
 		co.groups = append(co.groups, co.newConsumerGroup(i))
 	}
 	samplers.groups = co.groups
 
 	co.provisioner = provision.New(admin.provisioner, co.protocol, l, cfg.Log)
-	co.events = newEventLog(clk, co.live)
+	co.events = newEventLog(clk, co.live, co.collector.recordEvent)
+	if cfg.NodeStates != nil {
+		samplers.nodeStates = co.newNodeWatcher()
+	}
 	co.deadLetters = newDeadLetterPoller(admin.deadLetters, l, clk, co.collector)
 	co.topics = readback.New(readback.Config{
 		Layout:    l,
@@ -150,6 +154,37 @@ func (co *coordinator) newAccounting() *accounting.Aggregator {
 	return a
 }
 
+// proxyRouteInterval is how long a proxy may use a stale route (topicRouteServiceCacheRefreshSeconds).
+const proxyRouteInterval = 20 * time.Second
+
+// describeSetup returns the first entry of the history.
+func (co *coordinator) describeSetup(subscribers []history.Subscriber) *history.Setup {
+	setup := &history.Setup{
+		Plan:          co.plan.WithoutSecrets(),
+		Subscribers:   subscribers,
+		RouteInterval: co.layout.RoutePollInterval,
+		SendTimeout:   co.layout.MaxSendTimeout(),
+		AbortAfter:    co.cfg.AbortAfter,
+	}
+	if co.layout.Proxied {
+		setup.RouteInterval += proxyRouteInterval
+	}
+	return setup
+}
+
+func (co *coordinator) newNodeWatcher() *nodeWatcher {
+	return &nodeWatcher{
+		query:     co.cfg.NodeStates,
+		isDrill:   co.plan.Drill,
+		clock:     co.clock,
+		collector: co.collector,
+		events:    co.events,
+		live:      co.live,
+		lastUp:    map[string]upState{},
+		down:      map[string]history.Event{},
+	}
+}
+
 // newScheduler returns the scheduler with the runners of its events. clientsClosed is as in rewindRunner.
 func (co *coordinator) newScheduler(clientsClosed <-chan struct{}) *scheduler {
 	lagPeaks := &lagPeakSampler{poller: co.collector.samplers.lag, clock: co.clock, background: &co.events.running}
@@ -203,6 +238,7 @@ func (co *coordinator) newRouteWatcher() *routeWatcher {
 		events:    co.events,
 		live:      co.live,
 		state:     &co.route,
+		unrouted:  map[string]history.Event{},
 	}
 }
 

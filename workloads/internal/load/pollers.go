@@ -26,7 +26,7 @@ type samplers struct {
 	slaves     *replicaPoller
 	live       *liveLog
 	nodes      func() []profiles.Node
-	nodeStates func(context.Context) []results.NodeState // may be nil
+	nodeStates *nodeWatcher // may be nil
 	usage      *sysmon.Monitor
 
 	target           EvidenceSource
@@ -45,7 +45,9 @@ func (s *samplers) startPolling() (stop func()) {
 	polling.Go(func() { s.target.Run(ctx) })
 	polling.Go(func() { s.lag.run(ctx) })
 	polling.Go(func() { s.slaves.run(ctx) })
-	polling.Go(func() { s.live.pollNodes(ctx, s.nodeStates) })
+	if s.nodeStates != nil {
+		polling.Go(func() { s.nodeStates.run(ctx) })
+	}
 
 	return func() {
 		cancel()

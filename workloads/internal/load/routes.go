@@ -10,6 +10,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
 )
@@ -46,6 +47,7 @@ type routeWatcher struct {
 	events    *eventLog
 	live      *liveLog
 	state     *routeState
+	unrouted  map[string]history.Event // by broker: the latest
 }
 
 // run polls the route until ctx ends.
@@ -83,12 +85,28 @@ func (w *routeWatcher) recordChanges(masters map[string]string, lastPoll, now ti
 
 	for _, broker := range slices.Sorted(maps.Keys(state.last)) {
 		if before, after := state.masters[broker], masters[broker]; before != after {
-			w.collector.view(func(a *accounting.Aggregator) { a.AddRouteChange(broker, before, after, lastPoll, now) })
+			w.collector.view((*accounting.Aggregator).ExpectRestart)
+			w.recordChange(broker, before, after, lastPoll, now)
 			w.announceChange(now, broker, lastKnown[broker], after)
 		}
 	}
 
 	state.masters = masters
+}
+
+// recordChange adds a change of a broker's master to the history. An empty address means no master.
+func (w *routeWatcher) recordChange(broker, before, after string, lastPoll, now time.Duration) {
+	event := history.Event{Kind: history.NewMaster, Subject: broker, Broker: broker, NotBefore: lastPoll, From: now, To: now}
+	switch left, hasLeft := w.unrouted[broker]; {
+	case after == "":
+		event.Kind = history.Unrouted
+		event.To = history.Never
+		w.unrouted[broker] = event
+	case before == "" && hasLeft:
+		event = left
+		event.To = now
+	}
+	w.collector.recordEvent(event)
 }
 
 // announceChange records a change of a broker's master. last is the address of the last known master, and

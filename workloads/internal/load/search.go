@@ -7,6 +7,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/generator"
@@ -57,7 +58,18 @@ func (s *steering) Read(at time.Duration) (search.Reading, bool) {
 
 // Evaluate implements search.Load.
 func (s *steering) Evaluate(phase string, t workloads.Threshold) (result results.Threshold) {
-	s.collector.view(func(a *accounting.Aggregator) { result = a.EvaluateSoFar(s.indexOf(phase), t) })
+	t.Phase = phase
+	t.Window = 0
+
+	s.collector.view(func(a *accounting.Aggregator) {
+		if t.Op != "" {
+			result = judge.EvaluateWindow(a.WindowSoFar(s.indexOf(phase), t), t)
+			return
+		}
+
+		partial := judge.Case{Plan: s.plan, Run: &results.Run{Phases: []results.Phase{a.GroupsSoFar(s.indexOf(phase))}}}
+		result = partial.Threshold(t)
+	})
 	return result
 }
 

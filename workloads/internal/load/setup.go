@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/generator"
@@ -89,8 +90,8 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 			return i18n.Errorf("%w: %s", resources.ErrInUse, co.groups.describeDeclined(declined))
 		case <-time.After(setupPollInterval):
 			for _, clientErr := range accounting.ClientErrors(&co.collector.errors, co.protocol) {
-				if clientErr.Permanent && clientErr.Persists() {
-					return clientErr.Failure().Err()
+				if clientErr.Permanent && judge.Persists(&clientErr) {
+					return judge.DescribeFailure(&clientErr).Err()
 				}
 			}
 		case <-over:
@@ -232,7 +233,8 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 		return err
 	}
 
-	co.collector.startRounds(co.newAccounting())
+	aggregator := co.newAccounting()
+	co.collector.startRounds(aggregator, co.describeSetup(aggregator.Subscribers()))
 	if co.backlogs != nil {
 		return co.backlogs.readBacklogs(ctx)
 	}

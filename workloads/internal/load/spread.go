@@ -46,7 +46,7 @@ func (co *coordinator) startProducers(ctx context.Context) error {
 }
 
 // describeSparseRanges says so if a fault has caused an outage, and too few clients cover the interval of their route polls.
-func describeSparseRanges(l *layout.Layout, run *results.Run) []i18n.Message {
+func describeSparseRanges(l *layout.Layout, outages []results.Outage) []i18n.Message {
 	if !l.MaySpreadClients() {
 		return nil
 	}
@@ -55,11 +55,11 @@ func describeSparseRanges(l *layout.Layout, run *results.Run) []i18n.Message {
 	fewest := enough
 	var advice i18n.Message
 
-	if n := countStartTimes(run, results.Producers, l.MostProducers()); l.LeavesGaps(n) {
+	if n := countStartTimes(outages, results.Producers, l.MostProducers()); l.LeavesGaps(n) {
 		fewest = n
 		advice = i18n.Coded("advice.moreProducers", "give a producer group `count: %d`", enough)
 	}
-	if n := countStartTimes(run, results.Consumers, l.MostMembers()); l.LeavesGaps(n) {
+	if n := countStartTimes(outages, results.Consumers, l.MostMembers()); l.LeavesGaps(n) {
 		fewest = min(fewest, n)
 		more := i18n.Coded("advice.moreMembers", "give a consumer group `members: %d`, and its topic as many queues", enough)
 		advice = advice.And(more)
@@ -74,20 +74,13 @@ func describeSparseRanges(l *layout.Layout, run *results.Run) []i18n.Message {
 		fewest, l.RoutePollInterval.String(), l.PercentOutsideRange(fewest), advice)}
 }
 
-// countStartTimes returns at how many different times the clients of the best range with an outage have started, or 0 if there
-// is no such range. All groups start side by side, so the number is at most the size of the largest group.
-func countStartTimes(run *results.Run, clients string, largestGroup int) (n int) {
-	consider := func(r results.OutageRange) {
-		if r.MaxMillis > 0 {
-			n = max(n, min(r.Clients, largestGroup))
+// countStartTimes returns at how many different times the clients of an outage can have started, or 0 if
+// they had no outage. All groups start side by side, so the number is at most the size of the largest group.
+func countStartTimes(outages []results.Outage, clients string, largestGroup int) (n int) {
+	for _, o := range outages {
+		if o.Clients == clients && !o.IsDueToPlan() {
+			n = max(n, min(o.PathsInUse, largestGroup))
 		}
-	}
-
-	for _, f := range run.Faults {
-		consider(f.Ranges[clients])
-	}
-	for _, d := range run.Disruptions {
-		consider(d.Ranges[clients])
 	}
 	return n
 }

@@ -144,20 +144,28 @@ func nodeStates(cluster profiles.Cluster, described []results.Node) func(context
 		roles, err := cluster.Roles(ctx) // with an error, some roles stay unknown
 		running := cluster.Nodes()
 
+		// A broker may return under another address, as a pod does. Then only the number shows that all are back.
+		registered := 0
+		for _, group := range roles.Groups {
+			registered += len(group.Replicas)
+		}
+		brokers := slices.DeleteFunc(slices.Clone(described), func(n results.Node) bool { return n.Role != profiles.RoleBroker })
+		isComplete := registered == len(brokers)
+
 		for _, d := range described {
 			node := profiles.Node{Role: d.Role, Address: d.Address, Kind: profiles.External} // a node that was discovered
 			if i := slices.IndexFunc(running, func(n profiles.Node) bool { return n.Name == d.Name }); i >= 0 {
 				node = running[i]
 			}
 
-			state := results.NodeState{Name: d.Name, Type: d.Role, Role: roles.Of(node).Name}
+			state := results.NodeState{Name: d.Name, Type: d.Role, Role: roles.Of(node).Name, Broker: roles.Of(node).Group}
 			switch {
 			case node.PID != 0:
 				state.Up = new(true)
 			case node.IsDown():
 				state.Up = new(false)
 			case err == nil && node.Role == profiles.RoleBroker: // without a process to look at, its role shows that it is up
-				state.Up = new(state.Role != "")
+				state.Up = new(state.Role != "" || isComplete)
 			}
 			states = append(states, state)
 		}

@@ -37,7 +37,7 @@ func listPlannedFaults(run *results.Run) (all []plannedFault) {
 	}
 
 	for _, outage := range run.Outages {
-		if outage.Disruption == nil {
+		if !run.Workload.Drill {
 			continue
 		}
 
@@ -58,9 +58,10 @@ func spanWithOutages(run *results.Run, fault int) (fromMillis, toMillis int64) {
 	toMillis = fromMillis
 
 	for _, outage := range run.Outages {
-		if outage.Fault != nil && *outage.Fault == fault {
-			fromMillis = min(fromMillis, outage.AtMillis)
-			toMillis = max(toMillis, outage.AtMillis+outage.Millis)
+		if outage.HasFault(fault) {
+			from, to := outage.Extent()
+			fromMillis = min(fromMillis, from)
+			toMillis = max(toMillis, to)
 		}
 	}
 	return fromMillis, toMillis

@@ -365,7 +365,7 @@ func (t *trouble) hasStall(in *interval, own, peer observation) bool {
 	return own.count > 0 && own.tail >= max(limit, worseFactor*t.calmLevel)+margin
 }
 
-// measureOutage returns for how long in an interval the broker served none of the clients of the operation.
+// measureOutage returns for how long in an interval clients of the operation had an outage at the broker.
 func (t *trouble) measureOutage(in *interval) (micros float64) {
 	// Delayed messages may be waiting for their timer, and not for a pull.
 	ofConsumers := results.OpReceive
@@ -374,15 +374,15 @@ func (t *trouble) measureOutage(in *interval) (micros float64) {
 	}
 
 	clients := map[string]string{results.OpSend: results.Producers, ofConsumers: results.Consumers}[t.operation]
-	for _, outage := range t.phase.run.Outages {
-		if outage.Clients != clients || outage.Broker != t.broker || !t.phase.run.isPrompt(outage.Group, in.EndMillis) {
+	for place := range t.phase.run.OutagePlaces(clients) {
+		if place.Broker != t.broker || !t.phase.run.isPrompt(place.Group, in.EndMillis) {
 			continue
 		}
 
-		overlap := min(in.EndMillis, outage.AtMillis+outage.Millis) - max(in.EndMillis-in.SpanMillis, outage.AtMillis)
+		overlap := min(in.EndMillis, place.ToMillis) - max(in.EndMillis-in.SpanMillis, place.FromMillis)
 		micros += float64(max(0, overlap)) * millisecond
 	}
-	return micros
+	return min(micros, float64(in.SpanMillis)*millisecond) // several groups may have waited together
 }
 
 func (t *trouble) addInterval(in *interval, byBroker map[string]observation) {

@@ -7,10 +7,8 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/history"
 )
-
-// busyShare is the share of their time from which the handlers of a group, and not the target, limit its rate.
-const busyShare = 0.8
 
 // newClientGaps has, for each gap of the workload's clients, the gap of a new client, which has no stale route.
 var newClientGaps = map[string]string{
@@ -173,7 +171,7 @@ func (c *Case) wasBusyIn(phase *results.Phase, group *workloads.Consumer) bool {
 	}
 
 	handlers := float64(max(1, group.Members) * max(1, group.Threads))
-	return c.occupiedHandlers(phase, group, perSecond) >= busyShare*handlers
+	return history.AreSaturated(c.occupiedHandlers(phase, group, perSecond), handlers)
 }
 
 // occupiedHandlers returns how many handlers a rate of messages occupies in a phase. By Little's law, that is the rate of calls
@@ -219,10 +217,14 @@ func longestProcessingIn(plan *workloads.Plan, phaseName string, group *workload
 }
 
 // survivesInterruption reports whether the rest of the run could not have undone the failure of a threshold. That is so
-// if value is a count which is already too high.
+// if value is a count or the length of an outage, and is already too high.
 func survivesInterruption(threshold workloads.Threshold, value float64) bool {
+	// An outage that has not ended is +Inf, although it might have ended a moment later.
+	_, isOfOutage := longestOutages[threshold.Metric]
+	hasEnded := (isOfOutage || threshold.Fault != "") && !math.IsInf(value, 1)
+
 	isCount := threshold.Def().Scope == results.OfLedger || threshold.Metric == results.MetricUnrecovered
-	return isCount && value >= threshold.Value && !threshold.Holds(math.Inf(1))
+	return (isCount || hasEnded) && value >= threshold.Value && !threshold.Holds(math.Inf(1))
 }
 
 // mayBeDueToDisturbance reports whether a threshold that has failed with a value might have held with a perfect generator.
@@ -236,7 +238,7 @@ func (r *review) survivesDisturbance(threshold workloads.Threshold, value float6
 	switch {
 	case threshold.Metric == results.KindEarly:
 		// Only a step of the clock can make a punctual message look early.
-		return !slices.ContainsFunc(r.Generators, func(g GeneratorHealth) bool { return g.ClockStep != 0 })
+		return !slices.ContainsFunc(r.Generators, func(g history.GeneratorHealth) bool { return g.ClockStep != 0 })
 	case slices.Contains(results.ViolationCounts, threshold.Metric):
 		// No disturbance of a generator makes the target lose, repeat or change a message.
 		return true

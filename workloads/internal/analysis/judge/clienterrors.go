@@ -6,24 +6,15 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 )
 
 // persistentAfter is how long a series of rejections must last to count as persistent.
 const persistentAfter = 2 * time.Second
 
-// ClientError has the failed requests of one kind with one response code.
-type ClientError struct {
-	Op        driver.Op
-	Count     int64
-	Reason    i18n.Message // as the broker or the client gave it
-	Permanent bool         // a broker has rejected the requests for a reason that is not transient
-	// The latest series of errors lasted from Since to Last. Another error before Until would have continued it.
-	Since, Last, Until time.Time
-}
-
 // Persists reports whether a request that consumers depend on keeps failing. Rebalancing is exempt: it normally
 // fails until the broker knows the group.
-func (e *ClientError) Persists() bool {
+func Persists(e *history.ClientError) bool {
 	exempt := []driver.Op{
 		driver.OpMembership, driver.OpReply, driver.OpEndTransaction,
 		driver.OpSend, driver.OpRetriedSend, driver.OpQueryLag, driver.OpDeadLetters,
@@ -31,19 +22,19 @@ func (e *ClientError) Persists() bool {
 	return !slices.Contains(exempt, e.Op) && e.Last.Sub(e.Since) >= persistentAfter
 }
 
-// Failure says that the consumers cannot work.
-func (e *ClientError) Failure() i18n.Message {
+// DescribeFailure says that the consumers cannot work.
+func DescribeFailure(e *history.ClientError) i18n.Message {
 	return i18n.Coded("client.failing", "the consumers' requests (%s) keep failing: %s", e.Op, e.Reason)
 }
 
-// Note describes the errors.
-func (e *ClientError) Note() i18n.Message {
+// DescribeErrors describes the errors.
+func DescribeErrors(e *history.ClientError) i18n.Message {
 	return i18n.Coded("client.errors", "failed client requests (%s): %d; the error was: %s", e.Op, e.Count, e.Reason)
 }
 
 // consumerFailure returns a kind of request that consumers depend on, and that kept failing until the end of the run, or nil.
-func (r *review) consumerFailure() *ClientError {
-	i := slices.IndexFunc(r.ClientErrors, func(e ClientError) bool { return e.Persists() && r.lastsUntilEnd(&e) })
+func (r *review) consumerFailure() *history.ClientError {
+	i := slices.IndexFunc(r.ClientErrors, func(e history.ClientError) bool { return Persists(&e) && r.lastsUntilEnd(&e) })
 	if i < 0 {
 		return nil
 	}
@@ -51,7 +42,7 @@ func (r *review) consumerFailure() *ClientError {
 }
 
 // lastsUntilEnd reports whether a series of errors had not ended when the run stopped.
-func (r *review) lastsUntilEnd(clientErr *ClientError) bool {
+func (r *review) lastsUntilEnd(clientErr *history.ClientError) bool {
 	return !r.Run.Started.Add(r.Stopped).After(clientErr.Until)
 }
 
@@ -67,11 +58,11 @@ func (r *review) clientErrorNotes() (notes []i18n.Message) {
 		case clientErr.Last.Before(r.Run.Started):
 			// The errors had ended before the load began.
 		case mayExplainEnd, clientErr.Op == driver.OpRetriedSend:
-			notes = append(notes, clientErr.Note())
+			notes = append(notes, DescribeErrors(&clientErr))
 		case isByFault, clientErr.Op == driver.OpMembership:
 			// Such errors are to be expected.
 		case clientErr.Permanent, clientErr.Op == driver.OpSend:
-			notes = append(notes, clientErr.Note())
+			notes = append(notes, DescribeErrors(&clientErr))
 		}
 	}
 

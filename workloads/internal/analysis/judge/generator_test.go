@@ -6,7 +6,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/sysmon/interference"
 )
 
@@ -72,7 +72,7 @@ func TestDisturbedGenerator(t *testing.T) {
 			name: "two of three generators are late",
 			happens: func(w *world) {
 				late := results.Latency{Max: 50_000}
-				w.Generators = []judge.GeneratorHealth{{}, {Index: 1, Host: "b", Lateness: late}, {Index: 2, Host: "c", Lateness: late}}
+				w.Generators = []history.GeneratorHealth{{}, {Index: 1, Host: "b", Lateness: late}, {Index: 2, Host: "c", Lateness: late}}
 				w.Run.Generators = make([]results.GeneratorShare, 3)
 			},
 			want: invalid, says: lines{wasLate + "…on generator 1 (b)…2 (c)"},

@@ -4,8 +4,8 @@
 // Each check is proven, refuted or unknown, and PASS needs all of them proven. The judge therefore needs evidence both to
 // pass a target and to blame it, and the passing of time is never evidence.
 //
-// A Judge follows the run while it is in progress (progress.go), and keeps what is not stored: the windows of thresholds
-// (window.go) and the history of the sends (senderrors.go). When the run has ended, Measurement.Conclude (verdict.go) gives
+// A Judge reads the history as a stream (progress.go), and keeps what it needs of the windows of thresholds
+// (window.go) and of the sends (senderrors.go). When the run has ended, Measurement.Conclude (verdict.go) gives
 // the verdict in four steps:
 //
 //  1. It finds out which brokers serve at the end (serving.go).
@@ -26,6 +26,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/history"
 )
 
 // Case is a run with its plan and latency samples.
@@ -226,7 +227,7 @@ func (c *Case) computeMetric(threshold workloads.Threshold) (value float64, actu
 	default:
 		sum := c.Sum(threshold)
 		value, ok = sum.Value(threshold.Metric)
-		return value, sum.Format(threshold, value), ok
+		return value, FormatOf(sum, threshold, value), ok
 	}
 
 	return value, FormatValue(threshold, value), ok
@@ -242,7 +243,7 @@ func (c *Case) findPhase(name string) *results.Phase {
 }
 
 // Sum adds up the operations that a threshold refers to.
-func (c *Case) Sum(threshold workloads.Threshold) *Sum {
+func (c *Case) Sum(threshold workloads.Threshold) *history.Sum {
 	group := GroupName(c.Plan, threshold.Op, threshold.Group)
 	log := threshold.Op
 	if threshold.ServiceTime {
@@ -250,7 +251,7 @@ func (c *Case) Sum(threshold workloads.Threshold) *Sum {
 	}
 
 	isCovered := func(phase string) bool { return c.appliesTo(phase, threshold.Phase) }
-	sum := &Sum{Times: c.Samples(log, group, threshold.Broker, isCovered)}
+	sum := &history.Sum{Times: c.Samples(log, group, threshold.Broker, isCovered)}
 
 	for i := range c.Run.Phases {
 		phase := &c.Run.Phases[i]
@@ -265,7 +266,7 @@ func (c *Case) Sum(threshold workloads.Threshold) *Sum {
 
 		for _, operation := range slices.Concat(phase.Operations, phase.Brokers) {
 			if operation.Name == threshold.Op && operation.Group == group && operation.Broker == threshold.Broker {
-				sum.addOperation(&operation, threshold)
+				addOperation(sum, &operation, threshold)
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/history"
 )
 
 const (
@@ -445,7 +446,7 @@ func (c *Case) hasCausedBacklog(threshold workloads.Threshold, phase *results.Ph
 	}
 
 	handlers := c.usableHandlers(&c.Plan.Consumers[group], overload.Members)
-	return c.occupiedHandlers(phase, &c.Plan.Consumers[group], overload.Rate) >= busyShare*float64(handlers)
+	return history.AreSaturated(c.occupiedHandlers(phase, &c.Plan.Consumers[group], overload.Rate), float64(handlers))
 }
 
 // usableHandlers returns how many handlers of a group's members can work at once. A member without a queue has nothing to do, and

@@ -7,6 +7,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/sysmon/interference"
 )
 
@@ -25,19 +26,10 @@ const (
 	untimedLateness = time.Second
 )
 
-// GeneratorHealth says how a generator and its machine fared after the warm-up.
-type GeneratorHealth struct {
-	Index        int
-	Host         string // empty unless the run is distributed
-	Lateness     results.Latency
-	Interference interference.Totals
-	ClockStep    time.Duration // the largest step of its wall clock; 0 if there was none
-}
-
 // judgeMachines returns the disturbances of the generators' machines: those that invalidate the run, and notes.
 func (r *review) judgeMachines() (invalidating, notes []i18n.Message) {
-	invalidating = r.generatorReasons(func(g *GeneratorHealth) []i18n.Message { return r.findDisturbances(g).invalidating })
-	notes = r.generatorReasons(func(g *GeneratorHealth) []i18n.Message { return r.findDisturbances(g).notes })
+	invalidating = r.generatorReasons(func(g *history.GeneratorHealth) []i18n.Message { return r.findDisturbances(g).invalidating })
+	notes = r.generatorReasons(func(g *history.GeneratorHealth) []i18n.Message { return r.findDisturbances(g).notes })
 	return invalidating, notes
 }
 
@@ -54,7 +46,7 @@ func (d *disturbances) add(reason i18n.Message, invalidates bool) {
 	}
 }
 
-func (r *review) findDisturbances(generator *GeneratorHealth) (found disturbances) {
+func (r *review) findDisturbances(generator *history.GeneratorHealth) (found disturbances) {
 	latenessLimit := r.Plan.Limits.LatenessP99
 	disturbance := &generator.Interference
 
@@ -73,7 +65,7 @@ func (r *review) findDisturbances(generator *GeneratorHealth) (found disturbance
 
 // generatorReasons returns the reasons that pick finds. Each kind appears once, with the values of the first generator
 // that has it, and names the generators of a distributed run.
-func (r *review) generatorReasons(pick func(*GeneratorHealth) []i18n.Message) (reasons []i18n.Message) {
+func (r *review) generatorReasons(pick func(*history.GeneratorHealth) []i18n.Message) (reasons []i18n.Message) {
 	var names [][]string // parallel to reasons
 	for _, generator := range r.Generators {
 		for _, reason := range slices.DeleteFunc(pick(&generator), i18n.Message.IsZero) {

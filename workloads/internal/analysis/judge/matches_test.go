@@ -9,6 +9,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 )
 
 const throughService = `
@@ -104,7 +105,7 @@ func TestStepsDoNotDiluteErrors(t *testing.T) {
 	w.reject("", 0, theEnd, 5)
 	w.change("", 0, theEnd, func(b *batch) {
 		if b.Group == "payment" {
-			b.SendCount = judge.SendCount{All: 100_000}
+			b.SendCount = history.SendCount{All: 100_000}
 		}
 	})
 	w.run()

@@ -18,7 +18,7 @@ func (r *review) workloadNotes() (notes []i18n.Message) {
 	}
 
 	notes = slices.Concat(notes, r.oneWayNotes(), r.consumerOnlyNotes(), r.Run.Ledger.FailedChecks())
-	if err := r.ReadBackErr; err != nil {
+	if err := r.ReadBackErr; !err.IsZero() {
 		notes = append(notes, i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
 	}
 

@@ -5,7 +5,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 )
 
 func TestNotes(t *testing.T) {
@@ -50,7 +50,7 @@ func TestNotes(t *testing.T) {
 			workload: "phases: {warm-up: {duration: 1s, arrivals: 200/s}, calm: {duration: 1s, arrivals: 200/s},\n" +
 				"  rush: {duration: 1s, arrivals: 200/s}, drain: {duration: 1s}}",
 			happens: func(w *world) {
-				w.Backlogs = []judge.Backlog{{Sends: 1}, {Sends: 20}, {Deliveries: 30}, {Deliveries: 4}}
+				w.Backlogs = []history.Backlog{{Sends: 1}, {Sends: 20}, {Deliveries: 30}, {Deliveries: 4}}
 			},
 			want: pass, says: lines{"phase calm started while 20 earlier messages", "phase rush started behind a backlog of 30"},
 		},

@@ -7,7 +7,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 )
 
 const (
@@ -77,7 +77,7 @@ func TestErrors(t *testing.T) {
 			happens: func(w *world) {
 				w.brokers = append(w.brokers, noBroker)
 				w.silence("", 2, 7)
-				w.change(noBroker, 2, 7, func(b *batch) { b.SendCount = judge.SendCount{All: 200, Failed: 200} })
+				w.change(noBroker, 2, 7, func(b *batch) { b.SendCount = history.SendCount{All: 200, Failed: 200} })
 			},
 			want: fail, says: lines{tooManyErrors},
 		},
@@ -236,7 +236,7 @@ func TestPlannedFaults(t *testing.T) {
 			happens: func(w *world) {
 				killA(w, 2, 4)
 				w.reject(brokerA, 4, theEnd, 30)
-				w.probe[brokerA] = judge.SendCount{All: 50, Failed: 5}
+				w.probe[brokerA] = history.SendCount{All: 50, Failed: 5}
 			},
 			want: fail, says: lines{tooManyErrors},
 		}, {
@@ -269,7 +269,7 @@ func TestPlannedFaults(t *testing.T) {
 
 func failWithoutBroker(w *world, from, to int) {
 	w.brokers = []string{brokerA, brokerB, noBroker}
-	w.change(noBroker, from, to, func(b *batch) { b.SendCount = judge.SendCount{All: 50, Failed: 50} })
+	w.change(noBroker, from, to, func(b *batch) { b.SendCount = history.SendCount{All: 50, Failed: 50} })
 }
 
 func TestDrills(t *testing.T) {
@@ -317,8 +317,8 @@ func TestDrills(t *testing.T) {
 }
 
 // failingRequests returns the errors of one kind of request, in the seconds from `from` to `to`.
-func failingRequests(op driver.Op, from, to int, isPermanent bool) []judge.ClientError {
-	return []judge.ClientError{{
+func failingRequests(op driver.Op, from, to int, isPermanent bool) []history.ClientError {
+	return []history.ClientError{{
 		Op: op, Count: 7, Reason: i18n.Plain("NO_PERMISSION"), Permanent: isPermanent, Since: at(from), Last: at(to),
 		Until: at(to + 1),
 	}}
@@ -330,11 +330,11 @@ func TestServingAtTheEnd(t *testing.T) {
 
 	leaveNameServerDown := func(w *world) {
 		w.faults = append(w.faults, span{noBroker, 5, theEnd})
-		w.probe = map[string]judge.SendCount{noBroker: {All: 100, Failed: 100}}
+		w.probe = map[string]history.SendCount{noBroker: {All: 100, Failed: 100}}
 	}
 
 	lastSendFails := func(w *world) {
-		w.change(brokerA, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
+		w.change(brokerA, 9, theEnd, func(b *batch) { b.SendCount = history.SendCount{All: 1, Failed: 1} })
 	}
 
 	tell(t, []story{
@@ -345,15 +345,15 @@ func TestServingAtTheEnd(t *testing.T) {
 			want:    fail, says: lines{brokerAIsDown, "50 of the 100 sends of a new producer failed"},
 		}, {
 			name:    "the broker rejects half of the sends after the load",
-			happens: func(w *world) { w.probe[brokerA] = judge.SendCount{All: 50, Failed: 25} },
+			happens: func(w *world) { w.probe[brokerA] = history.SendCount{All: 50, Failed: 25} },
 			want:    fail, says: lines{brokerAIsDown},
 		}, {
 			name:    "a few sends of the probe fail",
-			happens: func(w *world) { w.probe[brokerA] = judge.SendCount{All: 50, Failed: 3} },
+			happens: func(w *world) { w.probe[brokerA] = history.SendCount{All: 50, Failed: 3} },
 			want:    pass, omits: "new producer",
 		}, {
 			name: "the plan allows the errors of the probe", workload: allowsAnyErrors,
-			happens: func(w *world) { w.probe[brokerA] = judge.SendCount{All: 50, Failed: 49} },
+			happens: func(w *world) { w.probe[brokerA] = history.SendCount{All: 50, Failed: 49} },
 			want:    pass,
 		}, {
 			name: "no plan allows a broker to reject everything", workload: allowsAnyErrors,
@@ -361,19 +361,19 @@ func TestServingAtTheEnd(t *testing.T) {
 			want:    fail, says: lines{brokerAIsDown},
 		}, {
 			name:    "half of the probe fails, and the client does not say where",
-			happens: func(w *world) { w.probe[noBroker] = judge.SendCount{All: 100, Failed: 100} },
+			happens: func(w *world) { w.probe[noBroker] = history.SendCount{All: 100, Failed: 100} },
 			want:    fail, says: lines{targetIsDown},
 		}, {
 			name: "the probe fails on one of many brokers, and the client does not say where",
 			happens: func(w *world) {
-				w.probe = map[string]judge.SendCount{brokerB: {All: 450}, noBroker: {All: 50, Failed: 50}}
+				w.probe = map[string]history.SendCount{brokerB: {All: 450}, noBroker: {All: 50, Failed: 50}}
 			},
 			want: inconclusive, says: lines{brokerAUnseen},
 		}, {
 			name: "one frozen broker keeps a new producer from starting",
 			happens: func(w *world) {
 				w.outage(results.Producers, brokerA, 9, theEnd)
-				w.probe = map[string]judge.SendCount{noBroker: {All: 100, Failed: 100}}
+				w.probe = map[string]history.SendCount{noBroker: {All: 100, Failed: 100}}
 				w.End.ProbeError = "heartbeat timed out"
 			},
 			want: fail, says: lines{brokerAIsDown, "the last error of a new producer after the load was: heartbeat timed out"},
@@ -389,7 +389,7 @@ func TestServingAtTheEnd(t *testing.T) {
 			name: "the plan leaves a slave down, and a new producer does not start",
 			happens: func(w *world) {
 				w.faults = append(w.faults, span{brokerA, 5, theEnd})
-				w.probe = map[string]judge.SendCount{noBroker: {All: 100, Failed: 100}}
+				w.probe = map[string]history.SendCount{noBroker: {All: 100, Failed: 100}}
 			},
 			want: inconclusive, says: lines{brokerAMayBeDown},
 		}, {
@@ -415,7 +415,7 @@ func TestServingAtTheEnd(t *testing.T) {
 			name: "the plan leaves one broker down, and the other fails the probe",
 			happens: func(w *world) {
 				w.fault(brokerB, 5, theEnd)
-				w.probe[brokerA] = judge.SendCount{All: 50, Failed: 25}
+				w.probe[brokerA] = history.SendCount{All: 50, Failed: 25}
 			},
 			want: fail, says: lines{brokerAIsDown},
 		}, {
@@ -430,7 +430,7 @@ func TestServingAtTheEnd(t *testing.T) {
 			name: "the driver names no broker, the last send fails, and the run may not probe",
 			happens: func(w *world) {
 				w.brokers = []string{noBroker}
-				w.change(noBroker, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
+				w.change(noBroker, 9, theEnd, func(b *batch) { b.SendCount = history.SendCount{All: 1, Failed: 1} })
 				w.probe = nil
 			},
 			want: inconclusive, says: lines{"unknown outage.unrecovered == 0: not known whether the cluster served"},
@@ -451,7 +451,7 @@ func TestServingAtTheEnd(t *testing.T) {
 				w.brokers = []string{noBroker}
 				w.fault(brokerA, 5, theEnd)
 				w.reject(noBroker, 5, theEnd, 50)
-				w.probe = map[string]judge.SendCount{noBroker: {All: 100, Failed: 50}}
+				w.probe = map[string]history.SendCount{noBroker: {All: 100, Failed: 50}}
 			},
 			want: pass,
 		}, {
@@ -560,7 +560,7 @@ func TestServingAtTheEnd(t *testing.T) {
 			name: "the driver names the broker only of a send that succeeds",
 			happens: func(w *world) {
 				w.brokers = []string{noBroker}
-				w.change(noBroker, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
+				w.change(noBroker, 9, theEnd, func(b *batch) { b.SendCount = history.SendCount{All: 1, Failed: 1} })
 			},
 			want: pass,
 		}, {

@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -8,19 +9,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 )
-
-// EndState is what the run has found out about the target after the load.
-type EndState struct {
-	Down     []string // nodes that have died, or that did not start again after a fault
-	LeftDown []string // brokers that a planned fault keeps from serving beyond the end of the run
-	Unrouted []string // brokers that have left the route
-	// Unreachable means that a broker did not respond to the last queries of the run.
-	Unreachable bool
-	// Probe has the sends of a new producer, by broker. It is nil if the run may not send any.
-	Probe      map[string]SendCount
-	ProbeError string // of the last send of the probe that failed
-}
 
 // probeMargin is by how much the error rate of a probe may exceed the rate that the plan allows. A probe is a small sample,
 // in which a broker with the allowed rate must not fail by chance.
@@ -28,10 +18,10 @@ const probeMargin = 0.2
 
 // CountBrokers returns the number of brokers that a probe has to reach. The run must have ended, and all its sends must
 // have been added.
-func (j *Judge) CountBrokers(end *EndState) int { return len(j.listUsedBrokers(end)) }
+func (j *Judge) CountBrokers(end *history.EndState) int { return len(j.listUsedBrokers(end)) }
 
 // listUsedBrokers returns the brokers that the load has used, or results.Unattributed if the driver has named none.
-func (j *Judge) listUsedBrokers(end *EndState) []string {
+func (j *Judge) listUsedBrokers(end *history.EndState) []string {
 	all := slices.Concat(slices.Collect(maps.Keys(j.sends)), end.Unrouted)
 	all = slices.DeleteFunc(all, func(broker string) bool { return broker == results.Unattributed })
 	if len(all) == 0 {
@@ -51,6 +41,13 @@ func (r *review) judgeServing() (down, unknown []string) {
 		return down, brokers
 	}
 
+	// A fault that lasts may keep any node from registering.
+	for _, event := range r.judge.events {
+		if event.Kind == history.NodeDown && event.To == history.Never && !r.judge.hasLastingFault(results.Unattributed) {
+			down = append(down, event.Subject)
+		}
+	}
+
 	// Errors without a broker count against all brokers together.
 	if r.probeHasUnattributedErrors() && !r.judge.hasLastingFault(results.Unattributed) {
 		brokers = append(brokers, results.Unattributed)
@@ -66,14 +63,14 @@ func (r *review) judgeServing() (down, unknown []string) {
 	}
 
 	// Consumers that wait prove nothing, because their client may be at fault. The read-back is a new reader.
-	for _, outage := range r.Run.Outages {
+	for place := range r.Run.OutagePlaces(results.Consumers) {
 		switch {
-		case outage.Clients != results.Consumers, !outage.Unrecovered, slices.Contains(r.End.LeftDown, outage.Broker):
-		case r.ReadBackErr != nil:
-			down = append(down, outage.Broker)
+		case !place.Open, slices.Contains(r.End.LeftDown, place.Broker):
+		case !r.ReadBackErr.IsZero():
+			down = append(down, place.Broker)
 		case r.Plan.ConsumesOnly():
 			// In other runs, it is the check on loss that becomes unknown.
-			unknown = append(unknown, outage.Broker)
+			unknown = append(unknown, place.Broker)
 		}
 	}
 
@@ -93,7 +90,7 @@ func (r *review) acceptsSends(broker string) results.State {
 	// A fault that lasts, such as that of a slave or a name server, may explain any error. So only a success proves anything.
 	probe := r.probeOf(broker)
 	if r.judge.hasLastingFault(broker) {
-		if probe.countSuccesses() > 0 || (probe.All == 0 && r.servedLast(broker)) {
+		if probe.Successes() > 0 || (probe.All == 0 && r.servedLast(broker)) {
 			return results.Proven
 		}
 		return results.Unknown
@@ -101,7 +98,7 @@ func (r *review) acceptsSends(broker string) results.State {
 
 	hasLeftRoute := slices.Contains(r.End.Unrouted, broker)
 	switch {
-	case probe.countSuccesses() > 0 && probe.errorRate() <= r.Plan.AllowedErrorRate()+probeMargin:
+	case probe.Successes() > 0 && probe.ErrorRate() <= r.Plan.AllowedErrorRate()+probeMargin:
 		return results.Proven
 	case probe.All > 0:
 		return results.Refuted
@@ -119,8 +116,10 @@ func (r *review) acceptsSends(broker string) results.State {
 func (r *review) servedLast(broker string) bool {
 	// A request that has failed after the load may have been for this broker, unless the plan has left another node down.
 	hasFailedSince := r.End.Unreachable || r.probeHasUnattributedErrors()
-	isOfOtherNode := func(f fault) bool { return f.to == never && f.broker != broker }
-	isUnexplained := hasFailedSince && !slices.ContainsFunc(r.judge.faults, isOfOtherNode)
+	isOfOtherNode := func(f history.Event) bool {
+		return f.To == history.Never && cmp.Or(f.Broker, results.Unattributed) != broker
+	}
+	isUnexplained := hasFailedSince && !r.judge.hasFault(isOfOtherNode)
 	if isUnexplained || slices.Contains(r.End.Unrouted, broker) {
 		return false
 	}
@@ -130,12 +129,15 @@ func (r *review) servedLast(broker string) bool {
 		return true
 	}
 
-	history := r.judge.historyOf(broker)
-	lastErrorEnd := max(history.lastErrorEnd, r.judge.historyOf(results.Unattributed).lastErrorEnd)
-	isLater := func(f fault) bool { return f.affects(broker) && f.lastChange() > history.lastAck }
-	hasLaterTrouble := lastErrorEnd > history.lastAck || slices.ContainsFunc(r.judge.faults, isLater)
+	sends := cmp.Or(r.judge.sends[broker], new(brokerSends))
+	lastErrorEnd := max(sends.lastErrorEnd, r.judge.sendsTo(results.Unattributed).lastErrorEnd)
+	isLater := func(f history.Event) bool {
+		hasChangedSince := f.From > sends.lastAck || (f.To > sends.lastAck && f.To != history.Never)
+		return hasChangedSince && mayBeSame(f.Broker, broker)
+	}
+	hasLaterTrouble := lastErrorEnd > sends.lastAck || r.judge.hasFault(isLater)
 
-	return history.lastAck > 0 && !hasLaterTrouble && history.latestSends().errorRate() <= r.Plan.AllowedErrorRate()
+	return sends.lastAck > 0 && !hasLaterTrouble && sends.sum.ErrorRate() <= r.Plan.AllowedErrorRate()
 }
 
 func (r *review) probeHasUnattributedErrors() bool {
@@ -168,38 +170,35 @@ func (r *review) probeNotes() []i18n.Message {
 }
 
 func (r *review) neverRecovered(clients, broker string) bool {
-	return slices.ContainsFunc(r.Run.Outages, func(o results.Outage) bool {
-		return o.Unrecovered && o.Clients == clients && o.Broker == broker
-	})
+	for place := range r.Run.OutagePlaces(clients) {
+		if place.Open && place.ServedMillis == 0 && place.Broker == broker {
+			return true
+		}
+	}
+	return false
 }
 
 // targetRejectsConsumers reports whether the target has rejected the consumers until the end, for a reason that does not pass.
 // After a fault, a broker also does that until the next heartbeat of a client has registered its group again. A correct
 // broker rejects acknowledgements that come after the invisible time.
 func (r *review) targetRejectsConsumers() bool {
-	isRejection := func(e ClientError) bool {
-		return e.Permanent && e.Op != driver.OpAck && e.Persists() && r.lastsUntilEnd(&e)
+	isRejection := func(e history.ClientError) bool {
+		return e.Permanent && e.Op != driver.OpAck && Persists(&e) && r.lastsUntilEnd(&e)
 	}
 	return slices.ContainsFunc(r.ClientErrors, isRejection) && !r.hadFaults()
 }
 
-func (r *review) hadFaults() bool { return len(r.judge.expectedFaults(r.Run)) > 0 }
+func (r *review) hadFaults() bool { return len(r.excuses) > 0 }
 
 // probeOf returns the sends of the probe to a broker. results.Unattributed stands for all that should serve at the end.
-func (r *review) probeOf(broker string) (sum SendCount) {
+func (r *review) probeOf(broker string) (sum history.SendCount) {
 	for name, sends := range r.End.Probe {
 		isMeant := name == broker || broker == results.Unattributed
 		if isMeant && !slices.Contains(r.End.LeftDown, name) {
-			sum.add(sends)
+			sum.Add(sends)
 		}
 	}
 	return sum
-}
-
-// probeIsHealthy reports whether a new producer was served without errors.
-func (r *review) probeIsHealthy() bool {
-	all := r.probeOf(results.Unattributed)
-	return all.All > 0 && all.isHealthy()
 }
 
 // displayNames returns the sorted names of brokers and nodes. It leaves out results.Unattributed unless there is no other.

@@ -8,73 +8,23 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 )
-
-// Evidence is what the verdict depends on besides a Case.
-type Evidence struct {
-	Driver  string // name of the run's driver
-	Abort   Abort
-	Stopped time.Duration // when the drain ended, or the run was aborted
-	// Failures say what went wrong around the measurement, such as results that could not be written. They make the run
-	// incomplete.
-	Failures []i18n.Message
-
-	// ServedAgain says when the last producer of a group was served again after a fault. Unaffected groups are absent.
-	ServedAgain map[FaultGroup]time.Duration
-
-	End EndState
-	// CannotRead means that the run has no means or no right to read its topics back.
-	CannotRead bool
-	// ReadBackErr says why the target did not serve the read-back, and Expired that retention has deleted messages first.
-	ReadBackErr error
-	Expired     bool
-
-	Groups []GroupEvidence // by consumer group
-	// Receiving means that messages were still arriving when the drain ended, and LongestDelay is how long the brokers may
-	// hold back a message. Both affect only the advice.
-	Receiving    bool
-	LongestDelay time.Duration
-	Answering    bool // results of a service were still arriving when the drain ended
-
-	Backlogs     []Backlog // by phase of the run
-	ClientErrors []ClientError
-	// Behaviors are those of all generators. Their groups have the names of the plan, and their times are times of the run.
-	Behaviors []driver.Behavior
-
-	Generators []GeneratorHealth // without those that have died
-	// GeneratorFaults say that requests failed because a generator lacked files or ports, or because its JVM stalled.
-	// Such errors are not the target's.
-	GeneratorFaults []i18n.Message
-
-	// TargetNotes are about the target, and Notes about the run and what it could not see. Neither affects the result.
-	TargetNotes, Notes []i18n.Message
-}
-
-// GroupEvidence says why messages of a consumer group may be unaccounted for.
-type GroupEvidence struct {
-	Shared            bool // the group had members outside the run
-	DeadLettersUnread bool // its handlers fail, and its dead letter queue could not be read
-}
-
-// Backlog is the work of earlier phases that a phase had to wait for. A count is 0 if it was no more than what is normally
-// in transit.
-type Backlog struct{ Sends, Deliveries int64 }
 
 // Measurement is a run that has ended, with everything that its verdict depends on.
 type Measurement struct {
 	Case
-	Evidence
-	Judge *Judge // that has followed the run
+	history.Evidence
+	Judge *Judge // that has read the history
 }
 
 // review is a measurement that is being judged.
 type review struct {
 	*Case
-	*Evidence
+	*history.Evidence
 	judge *Judge
 
-	sendErrors     errorAccount
+	excuses        []excuse
 	unknownServing []string // the brokers of which it is not known whether they serve at the end
 	isDisturbed    bool     // a generator has disturbed the whole measurement
 }
@@ -87,7 +37,7 @@ func (m *Measurement) Conclude() {
 	run.Verdict.SendsOnly = !r.Plan.ReceivesOwnMessages() && (r.CannotRead || run.Ledger.Acked == 0)
 
 	// The thresholds depend on all of these: the errors that faults excuse, the brokers that serve, and the disturbances.
-	r.sendErrors = r.judge.accountErrors(append(r.judge.expectedFaults(run), r.lastProducerOutages()...))
+	r.excuses = r.listExcuses()
 	r.recordServing()
 	machineFaults, machineNotes := r.judgeMachines()
 	disturbances := slices.Concat(
@@ -194,7 +144,7 @@ func (r *review) judgeThresholds() (judged []results.Threshold, missedByLag []i1
 
 	for i, threshold := range r.Plan.Thresholds {
 		evaluation := r.evaluateThreshold(i, threshold)
-		if evaluation.Open && r.judge.measured.hasOnlyErrors() {
+		if sends := r.judge.measured; evaluation.Open && sends.All > 0 && sends.Successes() == 0 {
 			evaluation.Advice = i18n.Coded("advice.sendErrors", "every send has failed, so fix that first")
 		}
 
@@ -269,7 +219,8 @@ func (r *review) evaluateThreshold(index int, threshold workloads.Threshold) eva
 	case threshold.Window > 0 && r.canUseWindows(threshold):
 		return r.allowForOmitted(threshold, r.judge.windows[index].evaluateWorst())
 	case threshold.Op != "":
-		result.generatorLag = r.judge.windows[index].explainGeneratorLag(r.asWindow(threshold))
+		windows := &r.judge.windows[index]
+		result.generatorLag = windows.explainGeneratorLag(windows.measure(r.asWindow(threshold)))
 	}
 	return result
 }
@@ -283,7 +234,7 @@ func (r *review) evaluateLoss(threshold workloads.Threshold) evaluation {
 	}
 
 	// A message that a rewind has skipped is never delivered, so only the read-back can show that it is not lost.
-	lacksReadBack := r.ReadBackErr != nil || r.Expired || r.CannotRead
+	lacksReadBack := !r.ReadBackErr.IsZero() || r.Expired || r.CannotRead
 	if skipped := r.countSkipped(threshold.Group); result.Passed && skipped > 0 && lacksReadBack {
 		return unknownEvaluation(threshold, describeUnaccounted(result.Actual, skipped), r.adviseOnLoss(threshold.Group))
 	}
@@ -300,30 +251,24 @@ func (r *review) countSkipped(named string) (skipped int64) {
 	return skipped
 }
 
-// evaluateErrors evaluates the default check on errors, which leaves out what planned faults have caused.
+// evaluateErrors evaluates the default check on errors, which leaves out what faults excuse.
 func (r *review) evaluateErrors(threshold workloads.Threshold) evaluation {
-	// Errors that lasted until the end of the load may be a part of the fault only if the broker has recovered since.
-	possible := r.sendErrors.countWith(notExcused, awaitingRecovery)
-	certain := possible
-	if r.probeIsHealthy() {
-		certain = r.sendErrors.countWith(notExcused)
-	}
-	if possible.All == 0 {
+	sends, excused := r.countUnexcused()
+	if sends.All == 0 {
 		return nothingToCheck(threshold)
 	}
 
-	actual := FormatValue(threshold, possible.errorRate())
-	if duringFaults := r.sendErrors.byExcuse[excused].Failed; duringFaults > 0 {
-		actual = i18n.Coded("actual.withoutFaults", "%s, not counting the errors during faults (%s)", actual, i18n.Count(duringFaults))
+	actual := FormatValue(threshold, sends.ErrorRate())
+	if excused > 0 {
+		actual = i18n.Coded("actual.withoutFaults", "%s, not counting the errors during faults (%s)", actual, i18n.Count(excused))
 	}
 
-	// The threshold is refuted only if it also fails without the doubtful errors and those of a late generator.
-	certain.Failed -= certain.LateDrops
-	if threshold.Holds(certain.errorRate()) && !threshold.Holds(possible.errorRate()) {
-		advice := i18n.Coded("advice.longerLoad", "let the load go on for longer, so that the clients can recover")
-		return unknownEvaluation(threshold, actual, advice)
+	// The threshold is refuted only if it also fails without the drops of a late generator.
+	ofTarget := history.SendCount{All: sends.All, Failed: sends.Failed - sends.LateDrops}
+	if threshold.Holds(ofTarget.ErrorRate()) && !threshold.Holds(sends.ErrorRate()) {
+		return unknownEvaluation(threshold, actual, i18n.Coded("advice.generator", "lower the rate, or give the generator more CPU"))
 	}
-	return newEvaluation(threshold, possible.errorRate(), actual)
+	return newEvaluation(threshold, sends.ErrorRate(), actual)
 }
 
 // evaluateServing evaluates a threshold on the brokers that do not serve at the end.
@@ -379,13 +324,13 @@ func (r *review) adviseOnLoss(named string) i18n.Message {
 		// The consumers were making progress, so they need only more time.
 	case r.judge.hasLastingFault(results.Unattributed):
 		return adviseShorterFault()
-	case r.ReadBackErr != nil:
+	case !r.ReadBackErr.IsZero():
 		return i18n.Coded("advice.readBack", "make sure that all brokers can be read after the load, which failed: %v", r.ReadBackErr)
 	case r.Expired:
 		return i18n.Coded("advice.retention", "let the brokers keep the messages until the run has ended")
 	case failure != nil && !r.hadFaults():
 		// After a fault, the next heartbeat of the consumers would end their errors.
-		return i18n.Coded("advice.clientFailure", "remove the cause of this error: %s", failure.Failure())
+		return i18n.Coded("advice.clientFailure", "remove the cause of this error: %s", DescribeFailure(failure))
 	case r.CannotRead:
 		return i18n.Coded("advice.canRead", "let the run read its messages back, which needs --namesrv and the right to "+
 			"subscribe, or give each message a consumer group and time to arrive")
@@ -396,6 +341,10 @@ func (r *review) adviseOnLoss(named string) i18n.Message {
 
 // judgeBalance lists the counts that do not add up. No behaviour of a target can cause that.
 func (r *review) judgeBalance() (reasons []i18n.Message) {
+	if r.IsKilled {
+		return nil
+	}
+
 	for _, imbalance := range r.Run.Imbalances() {
 		reasons = append(reasons, imbalance.Advise("advice.bug", "this is a defect of rmqbench: please report it, and attach run.json"))
 	}
@@ -404,7 +353,7 @@ func (r *review) judgeBalance() (reasons []i18n.Message) {
 
 // judgeLateness returns a reason if a generator was too late. Each of several generators must keep its own schedule.
 func (r *review) judgeLateness() []i18n.Message {
-	late := r.generatorReasons(func(g *GeneratorHealth) []i18n.Message {
+	late := r.generatorReasons(func(g *history.GeneratorHealth) []i18n.Message {
 		return []i18n.Message{latenessReason(g.Lateness, r.Plan.Limits.LatenessP99)}
 	})
 

@@ -9,19 +9,12 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/history"
 )
 
-// Window has the messages of a threshold that completed in one of its windows.
-type Window struct {
-	*Sum
-	Length, End time.Duration // End counts from the start of the load
-	// Log returns another histogram of these messages, such as results.LogLateness. It is nil without samples.
-	Log func(name string) *hdrhistogram.Histogram
-}
-
-// Evaluate returns the result of a threshold in the window. If there are too few samples for a percentile, the slowest message
+// EvaluateWindow returns the result of a threshold in a window. If there are too few samples for a percentile, the slowest message
 // stands for it.
-func (w *Window) Evaluate(threshold workloads.Threshold) results.Threshold {
+func EvaluateWindow(w *history.Window, threshold workloads.Threshold) results.Threshold {
 	value, hasValue := w.Value(threshold.Metric)
 	if _, isPercentile := results.Percentile(threshold.Metric); isPercentile && !hasValue {
 		value, hasValue = w.Value("max")
@@ -30,7 +23,7 @@ func (w *Window) Evaluate(threshold workloads.Threshold) results.Threshold {
 		return nothingToCheck(threshold).Threshold
 	}
 
-	result := newEvaluation(threshold, value, w.Format(threshold, value)).Threshold
+	result := newEvaluation(threshold, value, FormatOf(w.Sum, threshold, value)).Threshold
 	result.Operation = threshold.Op
 	return result
 }
@@ -52,18 +45,40 @@ type windowResults struct {
 	generatorLag  i18n.Message  // set while only the generator's lateness has caused misses
 }
 
+// measure returns the values of a window that the threshold depends on.
+func (w *windowResults) measure(window *history.Window) *history.WindowValue {
+	slowest, _ := window.Value("max")
+	measured := &history.WindowValue{Slowest: history.Number(slowest)}
+	if value, hasValue := window.Value(w.Metric); hasValue {
+		measured.Value = new(history.Number(value))
+		measured.Text = InWindow(FormatOf(window.Sum, w.Threshold, value), window.Length, i18n.Tenths(window.End))
+	}
+
+	if serviceLog, hasServiceTime := serviceLogs[w.Op]; hasServiceTime {
+		// The threshold's own metric is applied to the lateness. It is 0 for a metric that is no latency.
+		latenesses := results.LatencyOfDue(window.Log(results.LogLateness), 0, w.Metric)
+		latenessMicros, _ := latenesses.Value(w.Metric)
+		measured.Lateness = time.Duration(latenessMicros) * time.Microsecond
+
+		serviceTimes := &history.Sum{Times: window.Log(serviceLog), Failed: window.Failed}
+		serviceTime, _ := serviceTimes.Value(w.Metric)
+		measured.ServiceTime = history.Number(serviceTime)
+	}
+	return measured
+}
+
 // addWindow evaluates a window that has ended.
-func (w *windowResults) addWindow(window *Window) {
-	value, hasValue := window.Value(w.Metric)
-	if !hasValue {
+func (w *windowResults) addWindow(window *history.WindowValue) {
+	if window.Value == nil {
 		// A window with too few samples for its percentile still passes if even its slowest message is within the limit.
-		if slowest, _ := window.Value("max"); !w.Holds(slowest) {
+		if !w.Holds(float64(window.Slowest)) {
 			w.sparseWindows++
 		}
 		return
 	}
 
 	// One miss that the generator's lateness does not explain settles whose fault the failure is.
+	value := float64(*window.Value)
 	if !w.Holds(value) && !w.targetMissed {
 		w.generatorLag = w.explainGeneratorLag(window)
 		w.targetMissed = w.generatorLag.IsZero()
@@ -72,12 +87,12 @@ func (w *windowResults) addWindow(window *Window) {
 	if !w.hasSamples || w.IsWorse(value, w.worst) {
 		w.hasSamples = true
 		w.worst = value
-		w.worstText = InWindow(window.Format(w.Threshold, value), window.Length, i18n.Tenths(window.End))
+		w.worstText = window.Text
 	}
 }
 
 // valueOfOpen returns the metric of the window that is open, which may be nil.
-func (w *windowResults) valueOfOpen(open *Window) (value float64, ok bool) {
+func (w *windowResults) valueOfOpen(open *history.Window) (value float64, ok bool) {
 	if open == nil {
 		return 0, false
 	}
@@ -85,20 +100,20 @@ func (w *windowResults) valueOfOpen(open *Window) (value float64, ok bool) {
 }
 
 // failureSoFar returns the value with which the target misses the threshold, or the zero message. open may be nil.
-func (w *windowResults) failureSoFar(open *Window) i18n.Message {
+func (w *windowResults) failureSoFar(open *history.Window) i18n.Message {
 	if w.targetMissed {
 		return w.evaluateWorst().Actual
 	}
 
 	value, hasValue := w.valueOfOpen(open)
-	if hasValue && !w.Holds(value) && w.explainGeneratorLag(open).IsZero() {
-		return open.Format(w.Threshold, value)
+	if hasValue && !w.Holds(value) && w.explainGeneratorLag(w.measure(open)).IsZero() {
+		return FormatOf(open.Sum, w.Threshold, value)
 	}
 	return i18n.Message{}
 }
 
 // soFar returns the threshold with its worst window so far, or else with the window that is open, which may be nil.
-func (w *windowResults) soFar(open *Window) results.Threshold {
+func (w *windowResults) soFar(open *history.Window) results.Threshold {
 	if w.hasSamples {
 		return newEvaluation(w.Threshold, w.worst, w.worstText).Threshold
 	}
@@ -109,7 +124,7 @@ func (w *windowResults) soFar(open *Window) results.Threshold {
 	}
 
 	// A count that is still too low has not failed, because more messages are to come.
-	result := newEvaluation(w.Threshold, value, open.Format(w.Threshold, value)).Threshold
+	result := newEvaluation(w.Threshold, value, FormatOf(open.Sum, w.Threshold, value)).Threshold
 	if w.Metric == "count" && w.Holds(math.Inf(1)) {
 		result.Open = !result.Passed
 	}
@@ -118,20 +133,9 @@ func (w *windowResults) soFar(open *Window) results.Threshold {
 
 // explainGeneratorLag returns a reason if a window misses a latency limit that its service times
 // meet, because the generator was late.
-func (w *windowResults) explainGeneratorLag(window *Window) i18n.Message {
-	serviceLog, hasServiceTime := serviceLogs[w.Op]
-	if !hasServiceTime || w.latenessLimit <= 0 {
-		return i18n.Message{}
-	}
-
-	// The threshold's own metric is applied to the lateness. It is 0 for a metric that is no latency.
-	latenesses := results.LatencyOfDue(window.Log(results.LogLateness), 0, w.Metric)
-	latenessMicros, _ := latenesses.Value(w.Metric)
-	lateness := time.Duration(latenessMicros) * time.Microsecond
-
-	serviceTimes := &Sum{Times: window.Log(serviceLog), Failed: window.Failed}
-	serviceTime, _ := serviceTimes.Value(w.Metric)
-	if lateness <= w.latenessLimit || !w.Holds(serviceTime) {
+func (w *windowResults) explainGeneratorLag(window *history.WindowValue) i18n.Message {
+	lateness := window.Lateness
+	if w.latenessLimit <= 0 || lateness <= w.latenessLimit || !w.Holds(float64(window.ServiceTime)) {
 		return i18n.Message{}
 	}
 
@@ -170,8 +174,8 @@ func (c *Case) canUseWindows(threshold workloads.Threshold) bool {
 }
 
 // asWindow returns all phases of a threshold as one window.
-func (c *Case) asWindow(threshold workloads.Threshold) *Window {
-	return &Window{Sum: c.Sum(threshold), Log: func(name string) *hdrhistogram.Histogram {
+func (c *Case) asWindow(threshold workloads.Threshold) *history.Window {
+	return &history.Window{Sum: c.Sum(threshold), Log: func(name string) *hdrhistogram.Histogram {
 		// The generator is late for all brokers alike.
 		broker := threshold.Broker
 		if name == results.LogLateness {

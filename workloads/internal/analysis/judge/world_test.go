@@ -13,6 +13,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/language"
 )
 
@@ -52,7 +53,7 @@ type world struct {
 	changes  []change
 	catchUp  map[string]*results.CatchUp     // by phase
 	progress []results.GroupProgress         // in each phase
-	probe    map[string]judge.SendCount      // what a new producer would see; nil if the run may not send one
+	probe    map[string]history.SendCount    // what a new producer would see; nil if the run may not send one
 	interim  func(second int) results.Ledger // the ledger while the run is in progress
 
 	sent  []batch
@@ -72,7 +73,7 @@ type change struct {
 
 // batch has the sends of one producer group to one broker in one second.
 type batch struct {
-	judge.Sends
+	history.Sends
 	second            int
 	timedOut          int64         // of the errors; their sends were called one timeout earlier
 	errorsAt          time.Duration // within the second; default 100 ms
@@ -95,9 +96,9 @@ func newWorld(t *testing.T, workload string) *world {
 
 	w := &world{brokers: []string{brokerA, brokerB}, perSecond: 100, stopAt: theEnd, catchUp: map[string]*results.CatchUp{}}
 	w.Case = judge.Case{Plan: plan, Run: &results.Run{Started: at(0)}, Samples: w.samples}
-	w.Generators = make([]judge.GeneratorHealth, 1)
-	w.Groups = make([]judge.GroupEvidence, len(plan.Consumers))
-	w.probe = map[string]judge.SendCount{brokerA: {All: 50}, brokerB: {All: 50}}
+	w.Generators = make([]history.GeneratorHealth, 1)
+	w.Groups = make([]history.GroupEvidence, len(plan.Consumers))
+	w.probe = map[string]history.SendCount{brokerA: {All: 50}, brokerB: {All: 50}}
 	for _, c := range plan.Consumers {
 		w.Run.Ledger.Groups = append(w.Run.Ledger.Groups, results.GroupLedger{Name: c.Name})
 	}
@@ -137,7 +138,7 @@ func (w *world) dropLate(from, to int, percent int64) {
 
 // silence lets no send end.
 func (w *world) silence(broker string, from, to int) {
-	w.change(broker, from, to, func(b *batch) { b.SendCount = judge.SendCount{} })
+	w.change(broker, from, to, func(b *batch) { b.SendCount = history.SendCount{} })
 }
 
 func (w *world) slowTarget(from, to int, service time.Duration) {
@@ -151,7 +152,7 @@ func (w *world) lateGenerator(from, to int, lateness time.Duration) {
 // staysDown lets a broker reject every send from a second on, including those of the probe.
 func (w *world) staysDown(broker string, from int) {
 	w.reject(broker, from, theEnd, 100)
-	w.probe[broker] = judge.SendCount{All: 50, Failed: 50}
+	w.probe[broker] = history.SendCount{All: 50, Failed: 50}
 }
 
 // outage records an outage that the clients have observed.
@@ -211,10 +212,10 @@ func (w *world) run() {
 }
 
 func (w *world) playSecond(phase *workloads.Phase, second int) {
-	interval := judge.Interval{From: seconds(second), To: seconds(second + 1)}
+	interval := history.Interval{From: seconds(second), To: seconds(second + 1)}
 	for _, arrivals := range phase.Arrivals {
 		for _, broker := range w.brokers {
-			b := w.send(judge.Sends{Phase: phase, Group: arrivals.Producer, Broker: broker}, second)
+			b := w.send(history.Sends{Phase: phase, Group: arrivals.Producer, Broker: broker}, second)
 			if b.All > 0 {
 				w.sent = append(w.sent, b)
 				interval.Sends = append(interval.Sends, b.Sends)
@@ -224,7 +225,7 @@ func (w *world) playSecond(phase *workloads.Phase, second int) {
 	w.Judge.AddInterval(interval)
 
 	// openWindow returns the messages since the end of a threshold's last window.
-	openWindow := func(i int) *judge.Window {
+	openWindow := func(i int) *history.Window {
 		t := w.Plan.Thresholds[i]
 		if t.Window == 0 {
 			return w.window(t, 0, second+1)
@@ -251,7 +252,7 @@ func (w *world) playSecond(phase *workloads.Phase, second int) {
 	}
 }
 
-func (w *world) send(sends judge.Sends, second int) batch {
+func (w *world) send(sends history.Sends, second int) batch {
 	b := batch{Sends: sends, second: second, service: ms}
 	if b.Broker != noBroker || len(w.brokers) == 1 {
 		b.All = w.perSecond
@@ -279,19 +280,19 @@ func (w *world) send(sends judge.Sends, second int) batch {
 }
 
 // window returns the messages of a threshold in some seconds, or nil if there are none.
-func (w *world) window(t workloads.Threshold, from, to int) *judge.Window {
+func (w *world) window(t workloads.Threshold, from, to int) *history.Window {
 	keep := func(b *batch) bool { return from <= b.second && b.second < to }
 	sends := w.sumSends(keep)
 	if sends.Planned == 0 {
 		return nil
 	}
 
-	sum := &judge.Sum{
+	sum := &history.Sum{
 		Times: w.histogram(t.Op, keep), Planned: sends.Planned, Count: sends.Count, Completed: sends.Count,
 		Failed: sends.Failures(), Span: seconds(to - from),
 	}
 	log := func(name string) *hdrhistogram.Histogram { return w.histogram(name, keep) }
-	return &judge.Window{Sum: sum, Length: t.Window, End: seconds(to), Log: log}
+	return &history.Window{Sum: sum, Length: t.Window, End: seconds(to), Log: log}
 }
 
 func (w *world) sumSends(keep func(*batch) bool) results.Operation {

@@ -117,7 +117,7 @@ func (s *sender) encode(m *driver.Message) *client.Message {
 }
 
 func resultOf(state client.DeliveryState) driver.Result {
-	r := driver.Result{Outcome: driver.Rejected, Broker: othersystem.Broker, Offset: -1}
+	r := driver.Result{Outcome: driver.Rejected, Broker: othersystem.Broker, Queue: -1, Offset: -1}
 	switch state := state.(type) {
 	case *client.StateAccepted:
 		r.Outcome = driver.Acked

@@ -114,7 +114,7 @@ func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConf
 		delete(p.returned, id)
 		return result
 	}
-	return driver.Result{Outcome: driver.Acked, Broker: othersystem.Broker, Offset: -1}
+	return driver.Result{Outcome: driver.Acked, Broker: othersystem.Broker, Queue: -1, Offset: -1}
 }
 
 func (p *publisher) Serve(ctx context.Context) error {

@@ -20,8 +20,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/flow"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/observation"
@@ -61,7 +61,8 @@ type Aggregator struct {
 
 	generators        []generatorState
 	groups            []groupState
-	restartExpectedAt time.Time // see expectRestart
+	restartExpectedAt time.Time // see allowRedeliveries
+	disruptedAt       time.Time // see ExpectRestart
 
 	uncollected *recorder.Recorder     // what has been added since the last Collect
 	brokers     map[string]*tallies    // see talliesOf
@@ -72,7 +73,7 @@ type Aggregator struct {
 	flows       *flow.Tracker // nil unless the plan has flows
 	backlogs    backlogTracker
 	lags        lagState
-	outages     outageState
+	spans       spanState
 	evidence    evidence
 	search      searchState
 }
@@ -114,10 +115,10 @@ func New(cfg Config) *Aggregator {
 		brokers:     map[string]*tallies{},
 		due:         recorder.NewGrid[int64](phases, producers),
 		skipped:     recorder.NewGrid[skipped](phases, len(plan.Consumers)),
-		interval:    interval{planned: map[string]int64{}},
+		interval:    interval{planned: map[string]int64{}, received: map[string]int64{}},
 		backlogs:    newBacklogTracker(phases, len(plan.Consumers)),
 		lags:        newLagState(cfg),
-		outages:     newOutageState(cfg),
+		spans:       newSpanState(cfg),
 		search:      searchState{watched: map[string][]search.QueueState{}},
 	}
 
@@ -131,7 +132,6 @@ func New(cfg Config) *Aggregator {
 	a.flows = a.newFlowTracker()
 	a.windows = a.newWindows()
 	a.talliesOf(allBrokers) // brokerNames relies on this entry
-	a.addSubscribers()
 	return a
 }
 
@@ -182,11 +182,11 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 	}
 
 	// The ledger must expect redeliveries before it classifies the deliveries of this round.
-	a.expectRestart()
+	a.allowRedeliveries()
 	err = cmp.Or(err, a.Ledger.Import(journals), a.importFlows(round))
 
 	a.sampleBacklog()
-	a.detectOutages()
+	a.recordWaits()
 	if at >= a.nextTick {
 		a.Ledger.Tick(a.start.Add(at))
 		a.nextTick = at + time.Second
@@ -200,8 +200,7 @@ func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
 	g.unprocessed = r.Unprocessed
 	g.final = r.Final
 	g.fault = r.Fault
-	a.outages.detector.Add(r.Marks...)
-	a.outages.detector.AddClientMarks(r.ClientMarks...)
+	a.spans.untaken = append(a.spans.untaken, r.Spans...)
 	a.evidence.addReport(r)
 	if r.Usage != nil {
 		g.usage = r.Usage
@@ -251,12 +250,12 @@ func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 // Collect moves what has been added into the totals, the current interval and the windows of thresholds. Collect must
 // follow a round with tallies. It calls ended for each window that is over, with the index of the window's threshold.
 // isLast says that nothing more will be added.
-func (a *Aggregator) Collect(isLast bool, ended func(threshold int, w *judge.Window)) {
+func (a *Aggregator) Collect(isLast bool, ended func(threshold int, w *history.Window)) {
 	a.uncollected.Collect(a.addTally)
 	for i, w := range a.windows {
 		if w != nil {
 			w.alignToPhases(a.timeline)
-			w.endIfOver(a.now, isLast, func(w *judge.Window) { ended(i, w) })
+			w.endIfOver(a.now, isLast, func(w *history.Window) { ended(i, w) })
 		}
 	}
 }
@@ -278,12 +277,15 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 		}
 	}
 
+	if !isSend && t.Received > 0 {
+		a.interval.received[a.plan.Consumers[stream-len(a.plan.Producers)].Name] += t.Received
+	}
 	if n := t.Ended(); isSend && n > 0 {
-		a.interval.sends = append(a.interval.sends, judge.Sends{
-			Phase:  &a.timeline.Phases[phase],
+		a.interval.sends = append(a.interval.sends, history.Sends{
+			Phase:  a.timeline.Phases[phase].Name,
 			Group:  a.plan.Producers[stream].Name,
 			Broker: broker,
-			SendCount: judge.SendCount{
+			SendCount: history.SendCount{
 				All:       n,
 				Failed:    t.Errors(),
 				LateDrops: t.LateDrops,

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 )
 
 const (
@@ -195,11 +195,11 @@ func (p *inheritance) describe(out *results.Phase) {
 }
 
 // waitedFor returns the work of earlier phases that a described phase had to wait for.
-func (p *inheritance) waitedFor(described *results.Phase) judge.Backlog {
+func (p *inheritance) waitedFor(described *results.Phase) history.Backlog {
 	if described.CatchUp == nil {
-		return judge.Backlog{Sends: p.overdueSends}
+		return history.Backlog{Sends: p.overdueSends}
 	}
-	return judge.Backlog{Sends: p.overdueSends, Deliveries: described.Backlog}
+	return history.Backlog{Sends: p.overdueSends, Deliveries: described.Backlog}
 }
 
 // IsCatchingUp reports whether a catch-up is being timed. The resolution of that timing is the time between rounds.

@@ -6,14 +6,14 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/recorder"
 )
 
 // ClientErrors returns the errors of all clients by request and response code; see recorder.ByRequest.
-func ClientErrors(all *recorder.Errors, p driver.Explainer) (kinds []judge.ClientError) {
+func ClientErrors(all *recorder.Errors, p driver.Explainer) (kinds []history.ClientError) {
 	for _, group := range recorder.GroupErrors(all.Totals(), recorder.ByRequest) {
-		kind := judge.ClientError{
+		kind := history.ClientError{
 			Op:     group.Op,
 			Count:  group.Count,
 			Since:  group.Since,

@@ -7,9 +7,8 @@ import (
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/ledger"
-	"rmqbench/workloads/internal/load/outage"
 )
 
 // The events in this file take effect at the time of the latest round, so the coordinator adds a round before each
@@ -21,13 +20,12 @@ const RebalanceAfterRestart = time.Minute
 
 // groupState is what events have done to a consumer group.
 type groupState struct {
-	byPriority  bool // the group's topic has priorities
-	members     int  // including members that are starting
-	pausedUntil time.Duration
-	// abandonedUntil is the time until which a member that left may have popped messages. These messages stay invisible, so
-	// they are not due.
-	abandonedUntil time.Duration
-	firstReplayAt  atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
+	byPriority    bool // the group's topic has priorities
+	members       int  // including members that are starting
+	pausedUntil   time.Duration
+	isStarting    bool         // the group had no members, and the new ones have no queues yet
+	away          history.Span // the latest
+	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
 }
 
 // ExpectRedelivery records a number of rebalances or restarts, after each of which a group may receive its uncommitted
@@ -39,19 +37,22 @@ func (a *Aggregator) ExpectRedelivery(group, times int) {
 	}
 }
 
-// expectRestart allows redeliveries during and after a broken connection, an outage or a change of the route, because
+// ExpectRestart records a sign that a broker may have restarted, or have been replaced.
+func (a *Aggregator) ExpectRestart() { a.disruptedAt = a.start.Add(a.now) }
+
+// allowRedeliveries allows redeliveries during and after a broken connection, an outage or a change of the route, because
 // brokers may fail without an event in the plan. A planned fault records its own redelivery events, and a series of
-// events from expectRestart would evict them from the ledger. So if the plan has faults, expectRestart records only one
+// events from allowRedeliveries would evict them from the ledger. So if the plan has faults, allowRedeliveries records only one
 // event for each disruption. Members that are spread need the series nevertheless: they find a new master one by one, and
 // each causes a rebalance.
-func (a *Aggregator) expectRestart() {
+func (a *Aggregator) allowRedeliveries() {
 	now := a.start.Add(a.now)
 	wasDisconnected := slices.ContainsFunc(a.generators, func(g generatorState) bool {
 		return now.UnixNano()-g.lastDisconnect < int64(RebalanceAfterRestart)
 	})
-	wasDisrupted := now.Sub(a.outages.disruptedAt) < RebalanceAfterRestart
+	wasDisrupted := now.Sub(a.disruptedAt) < RebalanceAfterRestart
 	needsSeries := (wasDisconnected || wasDisrupted) && (len(a.plan.Faults()) == 0 || a.cfg.Layout.SpreadsClients())
-	isNewDisruption := a.outages.disruptedAt.After(a.restartExpectedAt)
+	isNewDisruption := a.disruptedAt.After(a.restartExpectedAt)
 	isCovered := now.Sub(a.restartExpectedAt) < ledger.RebalanceWindow // by the previous event
 
 	if (needsSeries || isNewDisruption) && !isCovered {
@@ -68,18 +69,14 @@ func (a *Aggregator) Resize(group, members int) {
 	a.ExpectRedelivery(group, max(1, members-g.members, g.members-members))
 	if g.members == 0 { // the group has consumed nothing until now
 		a.Pause(group, a.now)
+		g.isStarting = true
 	}
 
-	if members < g.members && a.cfg.Layout.Pops(&a.plan.Consumers[group]) {
-		g.abandonedUntil = a.now + time.Second
-		if a.cfg.Layout.AlwaysPops { // a proxy keeps polling for a member that has left
-			g.abandonedUntil += driver.PollTime
-		}
-	}
-
-	a.markGroup(group, outage.Mark{Kind: outage.Rebalanced, At: a.now})
 	g.members = members
 }
+
+// EndStart records that the new members of a group own their queues, or have failed to start.
+func (a *Aggregator) EndStart(group int) { a.groups[group].isStarting = false }
 
 // Pause records that a group consumes nothing until a time.
 func (a *Aggregator) Pause(group int, until time.Duration) {
@@ -99,7 +96,6 @@ func (a *Aggregator) ConsumingSince(group int, at time.Duration) time.Duration {
 func (a *Aggregator) BeginRewind(group int) {
 	a.Ledger.BeginRewind(group, a.start.Add(a.now))
 	a.groups[group].firstReplayAt.Store(0)
-	a.markGroup(group, outage.Mark{Kind: outage.Rewound, At: a.now})
 }
 
 // UpdateRewind updates r with the progress of a group's latest rewind, which started at began.

@@ -8,16 +8,17 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/recorder"
 )
 
 // interval has what the next point of the timeline needs besides its tallies.
 type interval struct {
-	from    time.Duration
-	planned map[string]int64 // by operation
-	sends   []judge.Sends
+	from     time.Duration
+	planned  map[string]int64 // by operation
+	received map[string]int64 // by consumer group
+	sends    []history.Sends
 
 	errors  recorder.ErrorCursor
 	total   struct{ Planned, Acked, Errors int64 } // as in results.Snapshot
@@ -26,7 +27,7 @@ type interval struct {
 
 // EndInterval closes the current interval, and must follow Collect. sampled holds what the coordinator itself sampled in
 // the interval: lag, replication, nodes and events. The snapshot carries the histograms for the interval logs.
-func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge.Interval) {
+func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, history.Interval) {
 	logs := results.Histograms{}
 	if !a.cfg.OmitLogs {
 		for broker, ofBroker := range a.brokers {
@@ -47,14 +48,15 @@ func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge
 	}
 
 	a.interval.from = ended.To
+	a.interval.received = map[string]int64{}
 	clear(a.interval.planned)
 	return s, ended
 }
 
 // TakeSends returns the current interval so far, with the sends that were collected since the last call.
-func (a *Aggregator) TakeSends() judge.Interval {
+func (a *Aggregator) TakeSends() history.Interval {
 	from := a.interval.from
-	taken := judge.Interval{From: from, To: max(a.now, from+time.Millisecond), Sends: a.interval.sends}
+	taken := history.Interval{From: from, To: max(a.now, from+time.Millisecond), Sends: a.interval.sends}
 	a.interval.sends = nil
 	return taken
 }
@@ -98,6 +100,7 @@ func (a *Aggregator) completePoint(p results.Point, end time.Duration) results.P
 	p.EndMillis = end.Milliseconds()
 	p.SpanMillis = (end - from).Milliseconds()
 	p.Phase = a.timeline.Phases[a.timeline.PhaseAt((from+end)/2)].Name
+	p.Received = a.interval.received
 	p.LateMicros = all.Hist[recorder.Lateness].Max()
 	p.Rejections = recorder.RejectionsByLabel(a.interval.errors.Next(a.cfg.Errors))
 

@@ -6,7 +6,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/lag"
 	"rmqbench/workloads/internal/load/recorder"
 	"rmqbench/workloads/internal/load/search"
@@ -98,19 +98,23 @@ func (a *Aggregator) LatenessIn(phase int) results.Latency {
 	return recorder.SumTallies(a.totals().Phase(phase)).Hist[recorder.Lateness].Latency(0)
 }
 
-// EvaluateSoFar evaluates a threshold on an operation or on the lag in a phase that has begun, whichever phase the threshold
-// names. Messages that are still on their way do not count.
-func (a *Aggregator) EvaluateSoFar(phase int, t workloads.Threshold) results.Threshold {
-	t.Phase = a.timeline.Phases[phase].Name
-	t.Window = 0
+// CountFault records that a fault was injected.
+func (a *Aggregator) CountFault() { a.search.faults++ }
 
-	if t.Op == "" {
-		sofar := results.Phase{Name: t.Phase, StartMillis: a.timeline.From(phase).Milliseconds(), EndMillis: a.now.Milliseconds()}
-		a.describeGroups(phase, &sofar)
-		partial := judge.Case{Plan: a.plan, Run: &results.Run{Phases: []results.Phase{sofar}}}
-		return partial.Threshold(t)
+// GroupsSoFar returns a phase that has begun, with only the progress of its groups.
+func (a *Aggregator) GroupsSoFar(phase int) results.Phase {
+	sofar := results.Phase{
+		Name:        a.timeline.Phases[phase].Name,
+		StartMillis: a.timeline.From(phase).Milliseconds(),
+		EndMillis:   a.now.Milliseconds(),
 	}
+	a.describeGroups(phase, &sofar)
+	return sofar
+}
 
+// WindowSoFar returns the messages of a threshold in a phase that has begun, without those that are
+// still on their way.
+func (a *Aggregator) WindowSoFar(phase int, t workloads.Threshold) *history.Window {
 	w := a.newWindow(t)
 	for _, broker := range a.brokerNames() {
 		if broker != t.Broker {
@@ -122,5 +126,5 @@ func (a *Aggregator) EvaluateSoFar(phase int, t workloads.Threshold) results.Thr
 			w.addTally(phase, stream, broker, &tallies[stream])
 		}
 	}
-	return w.viewUntil(a.now).Evaluate(t)
+	return w.viewUntil(a.now)
 }

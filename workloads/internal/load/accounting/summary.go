@@ -10,7 +10,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/recorder"
 )
@@ -18,7 +18,7 @@ import (
 // Finish adds the measurements of the whole run to run, after its last interval. consumedAll says for each consumer group
 // whether the group had consumed everything, and aborted whether the run ended early. The coordinator then adds the
 // results that the accounting does not know.
-func (a *Aggregator) Finish(run *results.Run, consumedAll []bool, aborted bool) (*judge.Case, *judge.Evidence) {
+func (a *Aggregator) Finish(run *results.Run, consumedAll []bool, aborted bool) *history.Evidence {
 	run.Started = a.start.UTC().Round(0)
 	run.Finished = a.start.Add(a.interval.from).UTC().Round(0)
 	run.Phases = []results.Phase{}
@@ -36,7 +36,7 @@ func (a *Aggregator) Finish(run *results.Run, consumedAll []bool, aborted bool) 
 	run.Profile.ClientOnly = a.cfg.Layout.ClientOnly
 	run.Profile.Unknown = a.cfg.Unknown
 
-	evidence := &judge.Evidence{ClientErrors: ClientErrors(a.cfg.Errors, a.cfg.Protocol)}
+	evidence := &history.Evidence{ClientErrors: ClientErrors(a.cfg.Errors, a.cfg.Protocol)}
 	all := new(recorder.Tally)
 	for i := range a.timeline.Phases {
 		total := recorder.SumTallies(a.totals().Phase(i))
@@ -55,11 +55,14 @@ func (a *Aggregator) Finish(run *results.Run, consumedAll []bool, aborted bool) 
 	run.Generator.Lateness = all.Hist[recorder.Lateness].Latency(0)
 	run.Generator.Dropped = all.Outcomes[driver.Dropped]
 	a.sumGenerators(run, evidence)
-	return &judge.Case{Plan: a.plan, Run: run, Points: a.interval.earlier.Points, Samples: a.samples}, evidence
+	return evidence
 }
 
+// Points returns the timeline if a threshold needs it, and otherwise nil.
+func (a *Aggregator) Points() []results.Point { return a.interval.earlier.Points }
+
 // sumGenerators adds up the generators' use of resources, and lists the generators of a distributed run.
-func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
+func (a *Aggregator) sumGenerators(run *results.Run, evidence *history.Evidence) {
 	run.Generators = nil
 	for i, host := range a.cfg.Hosts {
 		run.Generators = append(run.Generators, results.GeneratorShare{Index: i, Host: host})
@@ -79,7 +82,7 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 		addUsage(&run.Generator, &g.final.Usage)
 		evidence.Behaviors = append(evidence.Behaviors, g.final.Behaviors...)
 
-		health := judge.GeneratorHealth{
+		health := history.GeneratorHealth{
 			Index:        i,
 			Lateness:     g.final.Lateness,
 			Interference: g.final.Interference,
@@ -342,8 +345,8 @@ func (a *Aggregator) streamsOf(op, group string) []bool {
 	return out
 }
 
-// samples implements judge.Case.Samples.
-func (a *Aggregator) samples(log, group, broker string, keep func(phase string) bool) *hdrhistogram.Histogram {
+// Samples implements judge.Case.Samples.
+func (a *Aggregator) Samples(log, group, broker string, keep func(phase string) bool) *hdrhistogram.Histogram {
 	ofBroker := a.brokers[broker]
 	if ofBroker == nil {
 		return nil

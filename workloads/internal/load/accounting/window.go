@@ -8,7 +8,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/recorder"
 )
@@ -32,13 +32,16 @@ type window struct {
 	tally       recorder.Tally // of the current window
 }
 
+// minRateSpan is how long a rate must have been measured before it is compared with a limit.
+const minRateSpan = time.Second
+
 // newWindows makes a window for each threshold of the plan. The element is nil for a threshold that is judged only at the
 // end, or by the ledger.
 func (a *Aggregator) newWindows() []*window {
 	var out []*window
 	for _, t := range a.plan.Thresholds {
 		var w *window
-		isJudgedDuringRun := t.Window > 0 || t.AbortOnFail || judge.HasRunningValue(t)
+		isJudgedDuringRun := t.Window > 0 || t.AbortOnFail || t.HasRunningValue()
 		if isJudgedDuringRun && t.Op != "" {
 			w = a.newWindow(t)
 		}
@@ -112,7 +115,7 @@ func (w *window) addTally(phase, stream int, broker string, t *recorder.Tally) {
 }
 
 // endIfOver calls ended with the current window if the window is over at the time at, or if isLast is set.
-func (w *window) endIfOver(at time.Duration, isLast bool, ended func(*judge.Window)) {
+func (w *window) endIfOver(at time.Duration, isLast bool, ended func(*history.Window)) {
 	isOver := at >= w.next
 	if w.Window == 0 || (!isOver && !isLast) {
 		return
@@ -143,8 +146,8 @@ func (w *window) endIfOver(at time.Duration, isLast bool, ended func(*judge.Wind
 func (w *window) isCounted() bool { return w.Def().Has(results.Volume) }
 
 // viewUntil returns the current window up to a time of the run. The result is valid until the window changes.
-func (w *window) viewUntil(at time.Duration) *judge.Window {
-	out := &judge.Window{
+func (w *window) viewUntil(at time.Duration) *history.Window {
+	out := &history.Window{
 		Sum:    sumOf(w.Op, &w.tally),
 		Length: w.Window,
 		End:    min(at, w.began+w.Window),
@@ -173,9 +176,9 @@ func (a *Aggregator) NextWindowEnd(latest time.Duration) time.Duration {
 
 // OpenWindow returns the current window of a threshold on an operation, or nil if the window cannot be judged yet. The
 // last window of a phase stays open for late results, so that window is returned only after the send timeout has passed.
-func (a *Aggregator) OpenWindow(threshold int) *judge.Window {
+func (a *Aggregator) OpenWindow(threshold int) *history.Window {
 	w := a.windows[threshold]
-	isLongEnough := w.Window == 0 && a.now >= w.from+judge.MinRateSpan
+	isLongEnough := w.Window == 0 && a.now >= w.from+minRateSpan
 	hasAllResults := !w.isCounted() && a.now >= w.to+a.cfg.Layout.MaxSendTimeout()
 	if isLongEnough || hasAllResults {
 		return w.viewUntil(a.now)
@@ -184,12 +187,12 @@ func (a *Aggregator) OpenWindow(threshold int) *judge.Window {
 }
 
 // sumOf returns what was measured of an operation.
-func sumOf(op string, t *recorder.Tally) *judge.Sum {
+func sumOf(op string, t *recorder.Tally) *history.Sum {
 	times := t.Log(op).Export()
 	c := &t.Completed
 	switch op {
 	case results.OpSend:
-		return &judge.Sum{
+		return &history.Sum{
 			Times:     times,
 			Count:     t.Outcomes[driver.Acked],
 			Completed: c.Acked,
@@ -198,7 +201,7 @@ func sumOf(op string, t *recorder.Tally) *judge.Sum {
 			Omitted:   t.Negative[recorder.SendLatency],
 		}
 	case results.OpReply:
-		return &judge.Sum{
+		return &history.Sum{
 			Times:     times,
 			Count:     t.Hist[recorder.ReplyLatency].Count(),
 			Completed: c.Acked,
@@ -206,21 +209,21 @@ func sumOf(op string, t *recorder.Tally) *judge.Sum {
 			Omitted:   t.Negative[recorder.ReplyLatency],
 		}
 	case results.OpProcessed:
-		return &judge.Sum{
+		return &history.Sum{
 			Times:     times,
 			Count:     t.CountTimes(recorder.ProcessedLatency),
 			Completed: c.Processed,
 			Omitted:   t.Negative[recorder.ProcessedLatency],
 		}
 	case results.OpFlow:
-		return &judge.Sum{
+		return &history.Sum{
 			Times:     times,
 			Count:     t.CountTimes(recorder.FlowLatency),
 			Completed: c.Flows,
 			Omitted:   t.Negative[recorder.FlowLatency],
 		}
 	case results.OpReceive:
-		return &judge.Sum{
+		return &history.Sum{
 			Times:     times,
 			Count:     t.Received,
 			Completed: c.Received,
@@ -229,5 +232,5 @@ func sumOf(op string, t *recorder.Tally) *judge.Sum {
 		}
 	}
 
-	return &judge.Sum{Times: times, Count: t.DelayedReceived(), Completed: c.Delayed}
+	return &history.Sum{Times: times, Count: t.DelayedReceived(), Completed: c.Delayed}
 }

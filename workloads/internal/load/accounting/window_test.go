@@ -9,6 +9,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/recorder"
@@ -47,7 +48,7 @@ func (w judgedWindows) end(at time.Duration, last bool) {
 }
 
 func (w judgedWindows) result(threshold int) results.Threshold {
-	m := judge.Measurement{Case: judge.Case{Plan: w.plan, Run: new(results.Run), Samples: w.samples}, Judge: w.judge}
+	m := analysis.Measurement{Case: judge.Case{Plan: w.plan, Run: new(results.Run), Samples: w.samples}, Judge: w.judge}
 	m.Conclude()
 	return m.Run.Thresholds[threshold]
 }

@@ -14,7 +14,6 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/analysis/judge"
-	"rmqbench/workloads/internal/load/outage"
 )
 
 const ms = time.Millisecond

@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads/internal/load/outage"
+	"rmqbench/workloads/internal/history"
+	"rmqbench/workloads/internal/load/paths"
 )
 
 const (
@@ -24,11 +25,13 @@ const (
 type deliveryLog struct {
 	group    string
 	member   int
-	activity *outage.Activity
+	handlers *paths.Member
 
 	mu    sync.Mutex
 	times map[deliveryKey]*queueTimes
 	left  bool // the member has left its group
+
+	spansEnded bool // takeSpans has run since
 }
 
 // queueTimes has the deliveries from a queue that have not been reported yet.
@@ -101,32 +104,24 @@ type deliveryLogs struct {
 	logs []*deliveryLog
 }
 
-func (d *deliveryLogs) open(group string, member int, activity *outage.Activity) *deliveryLog {
+func (d *deliveryLogs) open(group string, member int, handlers *paths.Member) *deliveryLog {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	l := &deliveryLog{group: group, member: member, activity: activity, times: map[deliveryKey]*queueTimes{}}
+	l := &deliveryLog{group: group, member: member, handlers: handlers, times: map[deliveryKey]*queueTimes{}}
 	d.logs = append(d.logs, l)
 	return l
 }
 
-// takeMarks appends the marks of all members' activity to out.
-func (d *deliveryLogs) takeMarks(out []outage.Mark, now time.Duration) []outage.Mark {
+// takeSpans appends the spans of all members to out.
+func (d *deliveryLogs) takeSpans(out []history.Span, now time.Duration) []history.Span {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	for _, l := range d.logs {
-		out = l.activity.Take(out, now)
-	}
-	return outage.Merge(out)
-}
-
-// takeClientMarks appends the marks of the individual members to out.
-func (d *deliveryLogs) takeClientMarks(out []outage.ClientMark, now time.Duration, isLast bool) []outage.ClientMark {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-
-	for _, l := range d.logs {
-		out = l.activity.TakeClientMarks(out, now, isLast)
+		l.mu.Lock()
+		l.spansEnded = l.left
+		out = l.handlers.Take(out, now, l.left)
+		l.mu.Unlock()
 	}
 	return out
 }
@@ -182,7 +177,7 @@ func (d *deliveryLogs) take(phaseName func(int) string) (all []results.DeliveryS
 		}
 
 		clear(l.times)
-		return l.left
+		return l.spansEnded
 	})
 	return all
 }

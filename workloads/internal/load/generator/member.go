@@ -11,7 +11,7 @@ import (
 	"rmqbench/workloads/internal/flow"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/observation"
-	"rmqbench/workloads/internal/load/outage"
+	"rmqbench/workloads/internal/load/paths"
 	"rmqbench/workloads/internal/payload"
 	"rmqbench/workloads/internal/random"
 )
@@ -46,11 +46,7 @@ func newMember(g *group, request Member) *member {
 		leaving:    make(chan struct{}),
 	}
 
-	activity := outage.NewActivity(m.subscriber, threads)
-	if g.records.followsClients {
-		activity.FollowMember(n)
-	}
-	m.deliveries = g.records.deliveries.open(spec.Name, n, activity)
+	m.deliveries = g.records.deliveries.open(spec.Name, n, paths.NewMember(m.subscriber, n, threads, spec.Mode == workloads.Orderly))
 
 	if spec.Reply.Kind != "" {
 		seed := random.NewStream(g.layout.Plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
@@ -140,7 +136,6 @@ func (m *member) receiveMessage(r *driver.Received, now time.Time) (id payload.I
 	}
 
 	id, isOwn = m.recordDelivery(r, now)
-	m.recordActivity(r, &id, isOwn, now)
 	if !isOwn && r.Stored.Before(m.setupBegan) {
 		m.oldReceived.Add(1)
 	}
@@ -159,6 +154,16 @@ func (m *member) processBatch(batch []delivery, began time.Time) (err error) {
 		err = errPlannedFailure
 	}
 
+	// A handler that returns at once, and succeeds, keeps no queue waiting.
+	if first := batch[0]; m.processes || m.spec.Publish != nil || m.mayFail {
+		queue := m.topics.QueueOf(first.Received)
+		awaitsRetry := hasFailed && first.Attempt < m.spec.MaxReconsume
+		m.deliveries.handlers.BeginWork(first.Broker, queue, m.timeOfRun(began))
+		defer func() {
+			m.deliveries.handlers.EndWork(first.Broker, queue, m.timeOfRun(m.clock.Timestamp()), awaitsRetry)
+		}()
+	}
+
 	var took time.Duration
 	if m.processes || m.spec.Publish != nil {
 		took, err = m.occupyWorker(batch, err)
@@ -168,11 +173,6 @@ func (m *member) processBatch(batch []delivery, began time.Time) (err error) {
 		for i := range batch {
 			m.recordTimes(&batch[i], began, took, len(batch))
 		}
-	}
-
-	// An orderly consumer gets nothing else from the queue until the retry, and that silence is not the broker's.
-	if first := batch[0]; hasFailed && m.spec.Mode == workloads.Orderly && first.Attempt < m.spec.MaxReconsume {
-		m.deliveries.activity.AddRetry(first.Broker, first.Queue, m.timeOfRun(began))
 	}
 
 	// The end of the run cuts the processing short, so a handler that ends later has no time.
@@ -207,9 +207,7 @@ func (m *member) occupyWorker(batch []delivery, failure error) (took time.Durati
 	w := <-m.workers
 	defer func() { m.workers <- w }()
 
-	broker := batch[0].Broker
 	began := m.clock.Timestamp()
-	m.deliveries.activity.AddWork(broker, 1, m.timeOfRun(began))
 
 	processing, version := m.processing.at(m.timeOfRun(began))
 	took = w.simulateProcessing(&processing, version, m.slowdown, m.leaving)
@@ -220,7 +218,6 @@ func (m *member) occupyWorker(batch []delivery, failure error) (took time.Durati
 		took = m.clock.Timestamp().Sub(began)
 	}
 
-	m.deliveries.activity.AddWork(broker, -1, m.timeOfRun(began)+took)
 	return took, err
 }
 
@@ -252,22 +249,6 @@ func (m *member) recordProcessed(batch []delivery) {
 			m.records.flows.RecordChainEnd(m.index, flow.KeyOf(d.Received, &d.id), flow.BranchOf(d.Received), now)
 		}
 	}
-}
-
-// recordActivity records a delivery for the outage detector.
-func (m *member) recordActivity(r *driver.Received, id *payload.Identity, isOwn bool, now time.Time) {
-	at := m.timeOfRun(now)
-	due := at
-
-	switch {
-	case !m.records.followsClients, r.Retry, r.Attempt > 0: // a retry is late on purpose
-	case m.layout.Plan.ConsumesOnly() && !r.Stored.IsZero():
-		due = m.timeOfRun(r.Stored)
-	case isOwn:
-		due = m.timeOfRun(time.Unix(0, max(id.Intended, id.Due*int64(time.Millisecond))))
-	}
-
-	m.deliveries.activity.AddDelivery(r.Broker, r.Queue, at, due)
 }
 
 // timeOfRun converts a timestamp. It returns 0 before the load begins.

@@ -10,7 +10,8 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load/outage"
+	"rmqbench/workloads/internal/history"
+	"rmqbench/workloads/internal/load/paths"
 	"rmqbench/workloads/internal/load/recorder"
 	"rmqbench/workloads/internal/payload"
 	"rmqbench/workloads/internal/random"
@@ -31,7 +32,7 @@ type producerInstance struct {
 
 	_        [64]byte        // padding, because results are handled on other CPUs
 	resultMu sync.Mutex      // is held while a result is recorded; see reporter.takeCut
-	sendLog  *outage.SendLog // nil unless the outages of the instance are measured; guarded by resultMu
+	paths    *paths.Producer // guarded by resultMu
 }
 
 // startInstance connects instance n of a producer group, counted over all shards. number is as in producerInstance.
@@ -41,13 +42,10 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 		source:    s,
 		name:      fmt.Sprintf("%s-%d%s", spec.Name, n, s.layout.RunMark()),
 		number:    number,
+		paths:     paths.NewProducer(number, spec.Timeout),
 		pool:      &messagePool{uncreated: max(1, spec.MaxInFlight)},
 		lane:      s.records.recorder.Lane(number, s.group),
 		nextTopic: n * s.topics.Count / (max(1, spec.Count) * s.shard.of), // together, the instances cover the topics evenly
-	}
-
-	if s.records.followsClients && !spec.OneWay { // without responses, nothing shows when an outage is over
-		i.sendLog = outage.NewSendLog(number, spec.Timeout)
 	}
 
 	levels := slices.Clone(s.layout.DelayLevels) // drivers convert the levels into times, which must be in the target's clock
@@ -123,9 +121,7 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 		i.flows.RecordUnacked(m)
 	}
 	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
-	if i.sendLog != nil {
-		i.sendLog.AddResult(&r, m.Request, at-now.Sub(m.Called), at)
-	}
+	i.paths.AddResult(m, &r, at-now.Sub(m.Called), at)
 	if r.Outcome.IsError() {
 		failures := i.records.errors.addSend(driver.OpSend, r, m.Messages(), now)
 		i.resultMu.Unlock()
@@ -180,15 +176,11 @@ func (i *producerInstance) recordHandover(m *driver.Message, r *driver.Result) {
 	}
 }
 
-// takeClientMarks appends the marks of the instance's sends to out.
-func (i *producerInstance) takeClientMarks(out []outage.ClientMark, now time.Duration, isLast bool) []outage.ClientMark {
-	if i.sendLog == nil {
-		return out
-	}
-
+// takeSpans calls paths.Producer.Take.
+func (i *producerInstance) takeSpans(out []history.Span, now time.Duration, isLast bool) []history.Span {
 	i.resultMu.Lock()
 	defer i.resultMu.Unlock()
-	return i.sendLog.Take(out, now, isLast)
+	return i.paths.Take(out, now, isLast)
 }
 
 // heldUntil returns the time until which the broker should hold a message back, in Unix milliseconds, or 0. The broker

@@ -28,8 +28,6 @@ type clientRecords struct {
 
 	deliveries deliveryLogs
 	behaviors  behaviorWatch
-	// followsClients says that the plan has faults, whose outages are measured for each client.
-	followsClients bool
 
 	unprocessed    atomic.Int64 // for this field and the following, see observation.Report
 	lastDisconnect atomic.Int64
@@ -45,7 +43,6 @@ func newClientRecords(cfg Config, c *clock.Run) *clientRecords {
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
 		due:      recorder.NewGrid[int64](phases, producers),
 	}
-	records.followsClients = cfg.Layout.FollowsClients()
 
 	records.process.subprocess, _ = cfg.Driver.(driver.Subprocess)
 

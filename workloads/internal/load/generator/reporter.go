@@ -11,10 +11,11 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/arrival"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/observation"
-	"rmqbench/workloads/internal/load/outage"
+	"rmqbench/workloads/internal/load/paths"
 	"rmqbench/workloads/internal/load/recorder"
 	"rmqbench/workloads/sysmon"
 )
@@ -28,8 +29,9 @@ type reporter struct {
 	mu           sync.Mutex
 	errors       recorder.ErrorCursor
 	journalEnded bool
-	heartbeat    outage.Heartbeat
+	heartbeat    paths.Heartbeat
 	lastReport   time.Duration
+	lastSpans    time.Duration
 
 	// The following fields are set by start.
 	pacers    []*pacer
@@ -70,7 +72,7 @@ func (r *reporter) start(pacers []*pacer) {
 
 // watchStalls keeps the heartbeat going until done is closed.
 func (r *reporter) watchStalls(done <-chan struct{}) {
-	for clock.Sleep(outage.BeatInterval, done) {
+	for clock.Sleep(paths.BeatInterval, done) {
 		r.mu.Lock()
 		r.heartbeat.Beat(r.clock.Elapsed())
 		r.mu.Unlock()
@@ -103,8 +105,7 @@ func (r *reporter) takeReport(request observation.Request, isLast bool) *observa
 	if r.clock.HasStart() {
 		r.heartbeat.AddSilence(r.clock.Elapsed(), process.Silence)
 		r.addShortage(out)
-		r.addClientMarks(out, isLast)
-		r.addMarks(out)
+		r.addSpans(out, isLast || hasFailed)
 	}
 	if withTallies {
 		r.addTallies(out, min(request.At, r.clock.StoppedAt(), r.clock.LoadEnd()))
@@ -129,25 +130,22 @@ func (r *reporter) takeReport(request observation.Request, isLast bool) *observa
 	return out
 }
 
-// addMarks adds what the outage detector needs: the marks of sends, of deliveries and of the generator's own stalls.
-func (r *reporter) addMarks(out *observation.Report) {
-	marks := r.records.deliveries.takeMarks(r.records.recorder.TakeMarks(), r.clock.Elapsed())
-	r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
-	out.Marks = append(marks, r.heartbeat.Stalls...)
+// addSpans adds the generator's stalls and, once in history.Resolution, the spans of its clients.
+func (r *reporter) addSpans(out *observation.Report, isLast bool) {
+	now := r.clock.Elapsed()
+	r.heartbeat.Beat(now) // a stall must be reported no later than the results that the stall delayed
+	out.Spans = r.heartbeat.Stalls
 	r.heartbeat.Stalls = nil
-}
 
-// addClientMarks adds the marks of the individual clients, if the run needs them.
-func (r *reporter) addClientMarks(out *observation.Report, isLast bool) {
-	if !r.records.followsClients {
+	if now-r.lastSpans < history.Resolution && !isLast {
 		return
 	}
+	r.lastSpans = now
 
-	now := r.clock.Elapsed()
-	out.ClientMarks = r.records.deliveries.takeClientMarks(nil, now, isLast)
+	out.Spans = r.records.deliveries.takeSpans(out.Spans, now)
 	for _, p := range r.pacers {
 		for _, i := range p.instances {
-			out.ClientMarks = i.takeClientMarks(out.ClientMarks, now, isLast)
+			out.Spans = i.takeSpans(out.Spans, now, isLast)
 		}
 	}
 }
@@ -179,7 +177,7 @@ func (r *reporter) addShortage(out *observation.Report) {
 	fault, isActive := shortage.describe(now)
 	elapsed := max(0, r.clock.Elapsed())
 	if isActive {
-		r.heartbeat.Stalls = append(r.heartbeat.Stalls, outage.Mark{Kind: outage.Stalled, First: r.lastReport, At: elapsed})
+		r.heartbeat.AddStall(r.lastReport, elapsed)
 	}
 	if fault.IsZero() {
 		fault = r.records.process.describeFault()

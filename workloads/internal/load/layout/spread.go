@@ -1,8 +1,6 @@
 package layout
 
 import (
-	"cmp"
-	"slices"
 	"time"
 )
 
@@ -13,19 +11,11 @@ const (
 	minPercentOutside = 5
 )
 
-// FollowsClients reports whether the run measures the outage of each client. A drill does so only if its clients poll their
-// routes, because other clients recover together.
-func (l *Layout) FollowsClients() bool {
-	return len(l.Plan.Faults()) > 0 || (l.Plan.Drill && l.RoutePollInterval > 0)
-}
-
-// InfersFaults reports whether the run follows its clients through faults that it does not inject.
-func (l *Layout) InfersFaults() bool { return l.FollowsClients() && len(l.Plan.Faults()) == 0 }
-
 // MaySpreadClients reports whether the outages of the run depend on when its clients start. A run without producers is
 // exempt: its members hold their first messages until the load begins, so a later member would get them a second time.
 func (l *Layout) MaySpreadClients() bool {
-	return l.RoutePollInterval > 0 && l.FollowsClients() && !l.Plan.ConsumesOnly()
+	expectsFaults := l.Plan.Drill || len(l.Plan.Faults()) > 0
+	return l.RoutePollInterval > 0 && expectsFaults && !l.Plan.ConsumesOnly()
 }
 
 // SpreadsClients reports whether StartOffset is above 0 for any client.
@@ -73,26 +63,4 @@ func (l *Layout) LeavesGaps(n int) bool {
 // EnoughClients returns the number of clients from which PercentOutsideRange is 0.
 func (l *Layout) EnoughClients() int {
 	return int((l.RoutePollInterval + 2*rangeTolerance - 1) / (2 * rangeTolerance))
-}
-
-// ProducersByStart returns the ledger's numbers of the producers of a topic, in the order of their StartOffset.
-func (l *Layout) ProducersByStart(topic string) (numbers []int) {
-	perGenerator := l.Producers()
-	share := map[int]float64{} // of the interval, after which a producer starts
-
-	first := 0
-	for _, p := range l.Plan.Producers {
-		count := max(1, p.Count)
-		if p.Topic == topic {
-			for n := range count * l.Generators {
-				number := n%l.Generators*perGenerator + first + n/l.Generators
-				numbers = append(numbers, number)
-				share[number] = float64(n) / float64(count*l.Generators)
-			}
-		}
-		first += count
-	}
-
-	slices.SortStableFunc(numbers, func(a, b int) int { return cmp.Compare(share[a], share[b]) })
-	return numbers
 }

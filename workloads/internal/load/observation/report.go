@@ -9,8 +9,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/flow"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/ledger"
-	"rmqbench/workloads/internal/load/outage"
 	"rmqbench/workloads/internal/load/recorder"
 	"rmqbench/workloads/sysmon/interference"
 )
@@ -27,9 +27,7 @@ type Report struct {
 	Journal *ledger.Entries // nil after the first report with Final
 	Flows   *flow.Entries   // nil unless the plan has flows; it has at least what happened until the cut of Journal
 	Errors  []recorder.ErrorCount
-	Marks   []outage.Mark // of the generator's sends, deliveries and stalls
-	// ClientMarks describe the individual producers and members, in a run with faults.
-	ClientMarks []outage.ClientMark
+	Spans   []history.Span // of the generator's producers, handlers and stalls
 	// Unprocessed counts the messages that are in handlers which take time.
 	Unprocessed int64
 	// LastDisconnect is when a connection was last missing or broken, in Unix nanoseconds.

@@ -13,8 +13,8 @@ const (
 	inAccounting = "workloads/internal/load/accounting"
 	inGenerator  = "workloads/internal/load/generator"
 	inRecorder   = "workloads/internal/load/recorder"
-	inOutage     = "workloads/internal/load/outage"
-	inFailover   = "workloads/internal/load/failover"
+	inOutage     = "workloads/internal/analysis/outage"
+	inPaths      = "workloads/internal/load/paths"
 	inLayout     = "workloads/internal/load/layout"
 	inLedger     = "workloads/internal/ledger"
 	inFlow       = "workloads/internal/flow"
@@ -428,21 +428,20 @@ var defects = []defect{
 		name:   "outage-needs-ack",
 		effect: "an outage before a broker's first acknowledgement is missed",
 		mutation: mutation.Mutation{
-			Package: inOutage,
-			Func:    "service.recordServed",
-			Old:     "$gap < limitFactor*Tick && !$s.hasFailure",
-			New:     "§ || ACTIVE && $v.served == 0",
-			Context: []string{"$v *service"},
+			Package: inPaths,
+			Func:    "Producer.pathOf",
+			Old:     "$path.beginSilence($firstUse)",
+			New:     "if ACTIVE { $firstUse += 5 * time.Second }; §",
 		},
 	},
 	{
 		name:   "outage-from-timeout",
 		effect: "an outage begins when its first send ends",
 		mutation: mutation.Mutation{
-			Package: inOutage,
-			Func:    "silence.addWait",
-			Old:     "$s.demand.from = min($s.demand.from, $wait.from)",
-			New:     "if ACTIVE { $s.demand.from = min($s.demand.from, $wait.to) } else { § }",
+			Package: inPaths,
+			Func:    "sendPath.addWork",
+			Old:     "$s.From = min($s.From, $from)",
+			New:     "if ACTIVE { $from = max($from, min(ended, $s.NextProgress)) }; §",
 		},
 	},
 	{
@@ -450,9 +449,9 @@ var defects = []defect{
 		effect: "only the first consumer group can have an outage",
 		mutation: mutation.Mutation{
 			Package: inOutage,
-			Func:    "Detector.applyMark",
-			Old:     "$m.Subscriber < len($d.subscribers)",
-			New:     "§ && !(ACTIVE && $m.Subscriber > 0)",
+			Func:    "Finder.appendGaps",
+			Old:     "$whole.length() < $limit",
+			New:     "§ || ACTIVE && $whole.span.Consumes && $whole.span.Client > 0",
 		},
 	},
 	{
@@ -477,42 +476,42 @@ var defects = []defect{
 	},
 	{
 		name:   "outage-of-later-fault",
-		effect: "an outage is attributed to a fault that did not begin it",
+		effect: "an outage lists a fault that it does not overlap",
 		mutation: mutation.Mutation{
-			Package: inFailover,
-			Func:    "MayHaveBegun",
-			Old:     "$f.AtMillis > $o.AtMillis+outage.InFlight.Milliseconds()",
+			Package: inOutage,
+			Func:    "Finder.listEvents",
+			Old:     "!$silence.overlaps(period{$e.NotBefore, $e.To + stallLimit})",
 			New:     "(§ && !ACTIVE)",
 		},
 	},
 	{
 		name:   "range-of-first-client",
-		effect: "the longest outage of a range is that of the luckiest client",
+		effect: "an outage is as long as the gap of the luckiest client",
 		mutation: mutation.Mutation{
 			Package: inOutage,
-			Func:    "newRange",
-			Old:     "$longest := $outages[len($outages)-1]",
-			New:     "§; if ACTIVE { $longest = $outages[0] }",
+			Func:    "Finder.newOutage",
+			Old:     "$longest := slices.MaxFunc($gaps, compareLengths)",
+			New:     "§; if ACTIVE { $longest = slices.MinFunc($gaps, compareLengths) }",
 		},
 	},
 	{
 		name:   "range-ends-at-other-broker",
 		effect: "a producer's outage ends as soon as another broker acknowledges a send",
 		mutation: mutation.Mutation{
-			Package: inOutage,
-			Func:    "failureSeries.isContinuedBy",
-			Old:     "$next.AckedByAll <= $s.Last",
-			New:     "§ && !(ACTIVE && $next.Acked > $s.Last)",
+			Package: inPaths,
+			Func:    "Producer.pathOf",
+			Old:     "$path.served.Broker == $broker",
+			New:     "§ || ACTIVE",
 		},
 	},
 	{
 		name:   "range-ignores-waiting-messages",
-		effect: "a member has an outage only while producers have one",
+		effect: "only the first queue of a broker can have a gap",
 		mutation: mutation.Mutation{
-			Package: inOutage,
-			Func:    "memberView.outageIn",
-			Old:     "$waited.from <= $v.fault.onset.to",
-			New:     "§ && !ACTIVE",
+			Package: inLedger,
+			Func:    "waitState.follow",
+			Old:     "$path.latest.Store($message.number)",
+			New:     "if !ACTIVE || $path.served.Queue == 0 { § }",
 		},
 	},
 	{

@@ -32,7 +32,9 @@ var exemptions = func() map[string]string {
 	add(ofProcess, "generator.", processUsage)
 	add(ofProcess, "generators.usage.", processUsage)
 	add("the runner derives it from the record, and test/diagnosis checks it", "", "diagnosis")
-	add("the model has no drills, and TestRangesOfDrill in the package load checks it", "", "disruptions outages.disruption")
+	const ofGaps = "the reference checks the lengths and places of gaps, and the package outage how they are summed up"
+	add(ofGaps, "", "faults.ranges")
+	add(ofGaps, "outages.", "delayed gaps pathsInUse events places.queues places.servedMillis places.failing")
 	add("the model has no application, and the package lag checks it against one", "phases.groups.", "watched members offsets")
 	add("it is an estimate, which the package lag checks against known curves", "phases.groups.", "trend.growth overload")
 	add("the model's runs are not searches, and the package search checks them against known limits", "", "search")

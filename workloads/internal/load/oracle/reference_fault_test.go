@@ -26,7 +26,6 @@ func (r *reference) checkFault(n node, e event) {
 		}), "consumed")
 	}
 
-	r.checkRanges(n, e)
 	r.checkClientSteps(n)
 }
 
@@ -41,7 +40,7 @@ func (r *reference) gone() []*message {
 // checkFaultGap checks that a gap of a fault is its worst outage, and returns that outage, or nil.
 func (r *reference) checkFaultGap(n node, clients, gap string) (worst *node) {
 	for _, o := range r.run.list("outages") {
-		if o.text("clients") != clients || o.values["fault"] == nil {
+		if o.text("clients") != clients || !hasFault(o) {
 			continue
 		}
 		if worst == nil || 1e9*oneIf(o.flag("open"))+o.count("millis") > 1e9*oneIf(worst.flag("open"))+worst.count("millis") {
@@ -62,29 +61,24 @@ func (r *reference) checkFaultGap(n node, clients, gap string) (worst *node) {
 	return nil
 }
 
-// checkClientSteps checks that the steps of a fault are the ends of its worst outages: those of single clients if it has
-// ranges, and otherwise those of brokers.
+// checkClientSteps checks that the steps of a fault are the ends of its worst outages.
 func (r *reference) checkClientSteps(n node) {
-	step := func(name string, outage *node, at int) {
+	step := func(name string, at int) {
 		s := n.element("steps", name)
 		s.equal("afterMicros", 1000*(at-n.count("atMillis")))
-		s.equal("uncertainMicros", 1000*outage.count("resolutionMillis"))
+		s.equal("uncertainMicros", 1000)
 		s.equal("source", "clients")
 		s.equal("detail", "")
 	}
 
-	if r.faultRange("producers").exists() {
-		r.checkLongestProducer(n)
-	} else if o := r.checkFaultGap(n, "producers", "client"); o != nil {
-		step("silent", o, o.count("atMillis"))
+	if o := r.checkFaultGap(n, "producers", "client"); o != nil {
+		step("silent", o.count("atMillis"))
 		if !o.flag("open") {
-			step("acknowledged", o, o.count("atMillis")+o.count("millis"))
+			step("acknowledged", o.count("atMillis")+o.count("millis"))
 		}
 	}
 
-	if r.faultRange("consumers").exists() {
-		r.checkLongestClient(n, "consumers", "consume", "consumed")
-	} else if o := r.checkFaultGap(n, "consumers", "consume"); o != nil && !o.flag("open") {
-		step("consumed", o, o.count("atMillis")+o.count("millis"))
+	if o := r.checkFaultGap(n, "consumers", "consume"); o != nil && !o.flag("open") {
+		step("consumed", o.count("atMillis")+o.count("millis"))
 	}
 }

@@ -212,7 +212,7 @@ func (r *reference) wasDisturbed(c *consumerGroup, before time.Duration) bool {
 	return some(r.events(), func(e event) bool {
 		return e.at <= before && e.what != "pause" && (e.group == c.name || e.group == "")
 	}) ||
-		some(r.outages, func(s *silence) bool { return r.start+s.start < before }) ||
+		some(r.outages, func(n node) bool { return r.extentOf(n).from < before }) ||
 		some(r.routes, func(poll route) bool {
 			return poll.at <= before+reportInterval && !maps.Equal(poll.masters, r.routes[0].masters)
 		}) ||

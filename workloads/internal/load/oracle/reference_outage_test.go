@@ -9,290 +9,258 @@ import (
 	"time"
 )
 
-const tick = 10 * ms
+// The reference has no copy of the rules for outages. It has one property: a gap equals the downtime that the
+// model has planted on a path. Each reported gap lies within a downtime, and each clear downtime is reported.
 
-// observation is the result of a send. Its times are ticks since the start of the run.
-type observation struct {
-	broker, kind string // served, unreachable or failed
-	called, at   time.Duration
-	lastCall     time.Duration // among the results of the same tick, broker and kind
+// sampling bounds how late the run notices that a message waits, or that a handler is idle.
+const sampling = reportInterval + 2*backlogInterval
+
+func (s span) length() time.Duration { return max(0, s.to-s.from) }
+func (s span) within(o span) span    { return span{max(s.from, o.from), min(s.to, o.to)} }
+
+// downtime is a time in which a client asked a broker or a queue, and was not served.
+type downtime struct {
+	span                   // until the client was served, or never
+	clients, broker, group string
+	queue                  int
+	path                   string
+	// certain is for how long anybody would call it an outage. It is 0 for a few errors, or while handlers are busy.
+	certain time.Duration
 }
 
-// silence is the time between two served ticks of a broker, with the values that definitions.md defines.
-type silence struct {
-	clients, broker string
-	a, b            time.Duration
-	spacing, limit  time.Duration
-	waits           []observation // its sends, and its diverted ticks as failures
-	start, end      time.Duration
-	resumed         time.Duration // r
-	failures        []observation // the sends that failed in it, overtaken or not
-	isFirst, open   bool
-}
-
-func (r *reference) tick(at time.Duration) time.Duration { return (at - r.start).Truncate(tick) }
-
-func (r *reference) observeSends() (all []observation) {
-	for _, m := range where(r.sent, func(m *message) bool {
-		return r.outcome(m) != "" && m.outcome != "no reply" && m.group.kind != "one-way"
-	}) {
-		kind := map[string]string{"acked": "served", "connection lost": "unreachable", "not sent": "unreachable"}[m.outcome]
-		o := observation{broker: m.broker, kind: cmp.Or(kind, "failed"), called: r.tick(m.called), at: r.tick(m.done)}
-		if m.group.kind == "request" && kind == "served" {
-			o.called = o.at
+func (r *reference) producerDowntimes() (all []downtime) {
+	byProducer := map[[2]int][]*message{}
+	for _, m := range r.sent {
+		if r.outcome(m) != "" && m.outcome != "no reply" && m.group.kind != "one-way" {
+			key := [2]int{m.generator, m.producer}
+			byProducer[key] = append(byProducer[key], m)
 		}
-		all = append(all, o)
 	}
 
-	for i, o := range all {
-		for _, other := range all {
-			if other.at == o.at && other.broker == o.broker && other.kind == o.kind {
-				all[i].lastCall = max(all[i].lastCall, other.called)
+	for producer, sends := range byProducer {
+		for _, broker := range append([]string{""}, r.target.brokers...) {
+			own := where(sends, func(m *message) bool { return m.broker == broker || m.broker == "" })
+			acks := []time.Duration{0, never}
+			for _, m := range where(own, func(m *message) bool { return m.outcome == "acked" }) {
+				acks = append(acks, m.done)
+			}
+			slices.Sort(acks)
+
+			for i := 1; i < len(acks); i++ {
+				d := downtimeOfSends(own, span{acks[i-1], acks[i]})
+				d.broker = cmp.Or(broker, "unattributed")
+				d.path = fmt.Sprint(producer, broker)
+				all = append(all, d)
 			}
 		}
 	}
-
 	return all
 }
 
-// ticks returns the distinct ticks of some observations, in order.
-func ticks(all []observation, keep func(observation) bool) (times []time.Duration) {
-	for _, o := range where(all, keep) {
-		times = append(times, o.at)
-	}
-	slices.Sort(times)
-	return slices.Compact(times)
-}
+// downtimeOfSends returns the downtime between two acknowledgements.
+func downtimeOfSends(sends []*message, silence span) downtime {
+	d := downtime{span: span{never, silence.to}, clients: "producers"}
+	failing := span{from: never}
+	failures := 0
 
-func isAny(observation) bool { return true }
+	for _, m := range sends {
+		if m.done < silence.from || m.called > silence.to || (m.done == silence.from && m.outcome == "acked") {
+			continue
+		}
 
-func servedBy(broker string) func(observation) bool {
-	return func(o observation) bool { return o.kind == "served" && o.broker == broker }
-}
-
-func medianOfLatest(all []time.Duration) time.Duration {
-	latest := slices.Sorted(slices.Values(all[max(0, len(all)-15):]))
-	return latest[len(latest)/2]
-}
-
-func (r *reference) silences(broker string, sends []observation) (all []*silence) {
-	own := sends
-	served := append(ticks(own, servedBy(broker)), never)
-	ended := ticks(sends, isAny)
-	firstAck := append(ticks(sends, func(o observation) bool { return o.kind == "served" }), never)[0]
-	own = where(own, func(o observation) bool {
-		return o.broker == broker || (o.broker == "" && !span{firstAck, served[0]}.has(o.at))
-	})
-
-	firstCall := map[time.Duration]time.Duration{never: never} // by served tick
-	for _, o := range where(own, servedBy(broker)) {
-		if earliest, ok := firstCall[o.at]; !ok || o.called < earliest {
-			firstCall[o.at] = o.called
+		wait := span{m.called, m.done}.within(silence)
+		d.from = min(d.from, wait.from)
+		if m.broker != "" && (m.outcome != "acked" || m.group.kind != "request") {
+			d.certain = max(d.certain, wait.length())
+		}
+		if m.broker != "" && m.outcome != "acked" && silence.has(m.called) && m.done < silence.to {
+			failing = span{min(failing.from, wait.from), max(failing.to, wait.to)}
+			failures++
 		}
 	}
 
-	for _, at := range ticks(sends, func(o observation) bool {
-		return o.kind == "served" && r.isUnrouted(broker, o.at)
-	}) {
-		if at > served[0] && !slices.Contains(served, at) {
-			own = append(own, observation{broker, "diverted", at, at, at})
-		}
+	if failures >= 20 {
+		d.certain = max(d.certain, failing.length())
 	}
+	return d
+}
 
-	var a time.Duration
-	var distances, waits []time.Duration
-	for i, b := range served {
-		s := &silence{clients: "producers", broker: broker, a: a, b: b, spacing: tick, limit: 3 * sec, start: never, isFirst: i == 0}
-		if !s.isFirst {
-			s.spacing = medianOfLatest(distances)
-			s.limit = max(sec, 4*s.spacing, 4*medianOfLatest(waits))
+// queueDowntimes returns, for each message of a subscriber, the parts of its wait in which its queue delivered nothing.
+func (r *reference) queueDowntimes(c *consumerGroup, subscriber string) (all []downtime) {
+	got := where(r.receipts, func(d receipt) bool { return d.subscriber == subscriber })
+	isUndisturbed := c.filter != "opaque" && !(c.mode == "orderly" && c.fails) && len(r.target.shares) == 0 &&
+		!some(r.events(), func(e event) bool { return e.group == c.name && e.what == "rewind" }) &&
+		!some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && p.isHeldBack() })
+
+	for _, m := range where(r.sent, func(m *message) bool { return r.isAcked(m) && c.selects(m) }) {
+		wait := span{max(m.done, m.due), never}
+		if receipts := r.byClaim[claim{subscriber, m}]; receipts != nil {
+			wait.to = receipts[0].at
 		}
 
-		distances = append(distances, max(tick, b-a))
-		waits = append(waits, b-firstCall[b])
-		s.resumed, s.failures = firstCall[b], where(own, func(o observation) bool { return o.kind != "served" && span{a, b}.has(o.at) })
-
-		s.waits = where(own, func(o observation) bool {
-			return o.called < b && o.lastCall >= a && (o.at > a || (o.at == a && o.kind != "served"))
-		})
-
-		if before, _ := slices.BinarySearch(ended, b); before > 0 {
-			s.end = ended[before-1]
+		d := downtime{span: wait, clients: "consumers", broker: m.broker, group: c.name, queue: -1}
+		d.path = fmt.Sprint(subscriber, m.producer, m.sequence)
+		if !m.isLocated() {
+			all = append(all, d)
+			continue
 		}
 
-		for _, o := range s.waits {
-			s.start = min(s.start, max(a, o.called))
-			if o.at >= b && o.called < firstCall[b] {
-				s.end = b
+		d.queue = m.ackedAt.queue
+		d.path = fmt.Sprint(subscriber, m.ackedAt.at(0))
+		var ends []time.Duration
+		for _, one := range got {
+			if wait.has(one.at) && one.attempt == 0 && one.place.at(0) == m.ackedAt.at(0) {
+				ends = append(ends, one.at)
 			}
 		}
 
-		s.open = firstCall[b]-s.end > s.limit
-		if !s.open {
-			s.end = b
+		// A message that later ones have passed is not waiting for its queue.
+		isCertain := isUndisturbed && wait.to < r.stop && c.mode != "pop"
+		for _, d.to = range append(ends, wait.to) {
+			d.certain = 0
+			if isCertain && d.length() > sec {
+				d.certain = r.idleTime(d.span, c)
+			}
+			all = append(all, d)
+			d.from = d.to
+			isCertain = false
 		}
-		if !s.isFirst || b != never ||
-			(len(ticks(s.waits, isAny)) >= 5 && some(own, func(o observation) bool { return o.broker == broker })) {
-			all = append(all, s)
-		}
-
-		a = b
 	}
-
 	return all
 }
 
-func (s *silence) resolution() time.Duration {
-	untried := s.start - s.a
-	if failed := ticks(s.waits, func(o observation) bool { return o.kind != "served" }); failed != nil && !s.open {
-		untried = max(untried, s.resumed-slices.Max(failed))
+// idleTime returns a lower bound for the part of a span in which a group could consume and had an idle handler in each member.
+// A span in which the group paused, or was without members, counts as busy.
+func (r *reference) idleTime(s span, group *consumerGroup) time.Duration {
+	around := span{s.from - sampling, s.to + sampling}
+	around.to = min(around.to, r.stop)
+	if r.consumingTime(around, group) < around.length() {
+		return 0
 	}
-	return max(s.spacing, untried)
-}
 
-func (s *silence) longestWait() (longest time.Duration) {
-	for _, o := range s.waits {
-		longest = max(longest, min(o.at, s.b)-max(o.called, s.a))
+	idle := s.length()
+	for _, one := range where(r.receipts, func(one receipt) bool { return one.consumers == group }) {
+		idle -= 2 * (span{one.at, one.returned}).within(around).length()
 	}
-	return longest
+	return idle - sampling
 }
 
-func (s *silence) wasTriedFrom(from time.Duration) bool {
-	return some(s.waits, func(o observation) bool { return o.kind != "served" && o.at < s.b && o.called >= from })
-}
-
-// isProducerOutage applies rules 1 to 3, and rule 4 if the silence is the handoff.
-func (s *silence) isProducerOutage(sends []observation, handoff bool) bool {
-	failures := ticks(s.waits, func(o observation) bool { return o.kind != "served" })
-	unreachable := ticks(s.waits, func(o observation) bool {
-		return o.kind == "unreachable" && o.at < s.b &&
-			(o.broker != "" || !some(sends, func(other observation) bool {
-				return other.kind == "served" && s.a < other.at && other.at <= o.at
-			}))
-	})
-
-	length := s.end - s.start
-	return length > 0 && (!s.open || s.wasTriedFrom(s.a+4*s.spacing)) &&
-		(s.longestWait() >= s.limit || (len(failures) >= 5 && length >= s.limit) ||
-			(len(unreachable) >= 5 && length >= 4*s.spacing) || handoff)
-}
-
-// disruptions returns the periods of rule 4. Queries of the route after the drain are not polls: they belong to the read-back.
-func (r *reference) disruptions(broker string) (all []span) {
-	for i := 1; i < len(r.routes) && r.routes[i].at <= r.stop; i++ {
-		if before := r.routes[i-1].masters[broker]; before != "" && before != r.routes[i].masters[broker] {
-			all = append(all, span{r.tick(r.routes[i-1].at), r.tick(r.routes[i].at + sec)})
+func (r *reference) listDowntimes() []downtime {
+	all := r.producerDowntimes()
+	for _, c := range r.consumers {
+		for _, subscriber := range c.subscribers() {
+			all = append(all, r.queueDowntimes(c, subscriber)...)
 		}
 	}
-
-	for _, e := range where(r.events(), func(e event) bool { return e.broker == broker }) {
-		all = append(all, span{r.tick(e.at), r.tick(e.at + sec)})
-	}
-
-	return all
+	return where(all, func(d downtime) bool { return d.length() > 0 })
 }
 
-// handoffs checks that a disruption during which sends failed has an outage, and returns the silences to which the run has
-// applied rule 4. The run may choose any silence of the disruption in which a send failed or waited.
-func (r *reference) handoffs(broker string, all []*silence, sends []observation) (found []*silence) {
-	for _, during := range r.disruptions(broker) {
-		hasFailure := func(s *silence) bool {
-			return some(s.failures, func(o observation) bool { return o.at <= during.to && o.kind != "diverted" })
-		}
-		candidates := where(all, func(s *silence) bool {
-			wasAwaited := s.b <= during.to && s.b-s.a >= 4*s.spacing && 2*s.longestWait() >= s.b-s.a
-			return s.b > during.from && (hasFailure(s) || wasAwaited)
-		})
-		reported := where(candidates, func(s *silence) bool {
-			return s.start != never && r.run.element("outages", "producers", broker, int(s.start/ms)).exists()
-		})
-		found = append(found, reported...)
-
-		isExempt := func(s *silence) bool { return !s.isProducerOutage(sends, true) }
-		mayBeNone := !some(candidates, hasFailure) || some(candidates, isExempt)
-		isCovered := some(candidates, func(s *silence) bool { return s.start != never && r.isPartOfProlonged(s) })
-		r.run.require("outages", reported != nil || isCovered || mayBeNone, fmt.Sprint("an outage of ", broker, " during ", during))
-	}
-
-	return found
+func (r *reference) spanOf(fromMillis, toMillis int) span {
+	return span{r.start + ms*time.Duration(fromMillis), r.start + ms*time.Duration(toMillis)}
 }
 
-func (r *reference) isUnrouted(broker string, tick time.Duration) (unrouted bool) {
-	for _, poll := range r.routes {
-		if r.tick(poll.at) <= tick && poll.at <= r.stop { // later queries belong to the read-back
-			unrouted = poll.masters[broker] == ""
+func (r *reference) spanOfPlace(place node) span {
+	return r.spanOf(place.count("fromMillis"), place.count("toMillis"))
+}
+
+// extentOf returns the time from the first gap of an outage to its last.
+func (r *reference) extentOf(outage node) span {
+	extent := span{from: never}
+	for _, place := range outage.list("places") {
+		extent = span{min(extent.from, r.spanOfPlace(place).from), max(extent.to, r.spanOfPlace(place).to)}
+	}
+	return extent
+}
+
+// isWithin reports whether overlapping downtimes cover a reported span.
+func isWithin(reported span, downtimes []downtime, slack time.Duration) bool {
+	slices.SortFunc(downtimes, func(a, b downtime) int { return cmp.Compare(a.from, b.from) })
+	covered := reported.from
+	for _, d := range downtimes {
+		if d.from <= covered+slack {
+			covered = max(covered, d.to)
 		}
 	}
-	return unrouted
+	return covered >= reported.to-slack
 }
 
 func (r *reference) checkOutages() {
-	sends := r.observeSends()
-	limit := sec
-	for _, broker := range r.target.brokers {
-		all := r.silences(broker, sends)
-		handoffs := r.handoffs(broker, all, sends)
-		found := where(all, func(s *silence) bool { return s.isProducerOutage(sends, slices.Contains(handoffs, s)) })
-		r.outages = append(r.outages, found...)
-		for _, s := range where(all, func(s *silence) bool { return s.b == never }) {
-			limit = max(limit, s.limit)
-		}
+	r.outages = r.run.list("outages")
+	downtimes := r.listDowntimes()
+	for _, n := range r.outages {
+		r.checkOutage(n, where(downtimes, func(d downtime) bool { return d.clients == n.text("clients") }))
 	}
 
-	// The outages for consumers follow from those of the brokers, before these are prolonged.
-	ofProducers := r.outages
-	r.checkConsumerOutages()
-	for _, s := range ofProducers {
-		if r.isPartOfProlonged(s) {
-			r.outages = where(r.outages, func(other *silence) bool { return other != s })
-		} else {
-			r.checkProducerOutage(s)
-		}
-	}
-
-	for _, s := range r.outages {
-		n := r.run.element("outages", s.clients, s.broker, int(s.start/ms))
-		isCause := some(r.events(), func(e event) bool {
-			at := r.millis(e.at)
-			start := int(s.start / ms)
-			return e.broker != "" && at <= start+200 && at < int(s.end/ms) && start <= at+int(e.length/ms)+5000
+	// The last reports of a generator that died lack the gaps that had just begun.
+	for _, d := range where(downtimes, func(d downtime) bool { return d.certain > sec && r.died == never }) {
+		isReported := some(r.outages, func(n node) bool {
+			isThere := some(n.list("places"), func(place node) bool {
+				return place.text("broker") == d.broker && place.text("group") == d.group &&
+					r.spanOfPlace(place).within(d.span).length() >= d.certain-2*ms
+			})
+			return isThere && n.count("millis") >= int(d.certain/ms)-1
 		})
-		n.require("fault", (n.values["fault"] == 0.0) == isCause, isCause)
-		n.require("clients", !r.isTargetFlawless(), "no outage of a healthy target")
+		r.run.require("outages", isReported, fmt.Sprint("a gap of ", d.certain, " from ", r.millis(d.from), " on path ", d.path))
 	}
 
 	isAcknowledged := func(p *producerGroup) bool { return p.kind != "one-way" }
 	readsFrom := func(is func(*producerGroup) bool) bool {
 		return some(r.consumers, func(c *consumerGroup) bool {
-			return some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && is(p) })
+			return c.filter != "opaque" && some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && is(p) })
 		})
 	}
-	r.checkOutageTotals("producers", some(r.producers, isAcknowledged), limit)
-	limit = sec
-	if readsFrom((*producerGroup).isHeldBack) {
-		limit = 3 * sec
-	}
-	r.checkOutageTotals("consumers", readsFrom(isAcknowledged), limit)
+	r.checkOutageTotals("producers", some(r.producers, isAcknowledged), sec)
+	r.checkOutageTotals("consumers", readsFrom(isAcknowledged), sec+2*sec*time.Duration(oneIf(readsFrom((*producerGroup).isHeldBack))))
 	r.checkMissing()
 }
 
-// checkProducerOutage checks an outage, and prolongs it if it lasts until the last client of a fault was served.
-func (r *reference) checkProducerOutage(s *silence) {
-	n := r.run.element("outages", s.clients, s.broker, int(s.start/ms))
-	n.equal("resolutionMillis", int(s.resolution()/ms))
-
-	resumed := span{max(s.start, s.resumed), max(s.start, s.resumed)}
-	if end := s.start + ms*time.Duration(n.count("millis")); r.isProlonged(n) && end > s.end {
-		s.end = end
-		resumed = span{s.start, end}
+func (r *reference) checkOutage(n node, downtimes []downtime) {
+	n = r.run.element("outages", n.text("clients"), n.text("broker"), n.count("atMillis"))
+	slack := map[string]time.Duration{"producers": ms, "consumers": sampling}[n.text("clients")]
+	downtimesAt := func(place node, during span) []downtime {
+		during = span{during.from - slack, during.to + slack}
+		return where(downtimes, func(d downtime) bool {
+			return d.broker == place.text("broker") && d.group == place.text("group") && d.within(during).length() > 0
+		})
 	}
-	s.open = s.open || (n.flag("open") && r.mayBeOpenForClient(n))
 
-	n.equal("millis", int((s.end-s.start)/ms))
-	n.equal("open", s.open)
-	if !s.open {
-		n.within("resumedMillis", int(resumed.from/ms), int(resumed.to/ms))
+	// Where the model's log lacks the queue, the waits of several messages may add up to one gap.
+	longest := r.spanOf(n.count("atMillis"), n.count("atMillis")+n.count("millis"))
+	own := downtimesAt(n, longest)
+	isReal := some(own, func(d downtime) bool { return isWithin(longest, []downtime{d}, slack) }) ||
+		(some(own, func(d downtime) bool { return d.queue < 0 }) && isWithin(longest, own, slack))
+	n.require("millis", isReal, "a time in which one path was not served")
+	n.require("group", isReal, "a group that waited")
+	n.within("resumedMillis", 0, r.millis(longest.to))
+	n.require("clients", !r.isTargetFlawless() || r.hasOnlyOwnTrouble(n), "no outage of a healthy target")
+
+	for _, place := range n.list("places") {
+		own := downtimesAt(place, r.spanOfPlace(place))
+		for _, field := range []string{"broker", "group", "fromMillis", "toMillis"} {
+			place.require(field, isWithin(r.spanOfPlace(place), own, slack), "a time in which the broker did not serve")
+		}
+		place.require("open", !place.flag("open") || r.died != never || some(own, func(d downtime) bool { return d.to >= r.stop }), false)
 	}
+	n.equal("open", some(n.list("places"), func(place node) bool { return place.flag("open") }))
+
+	during := func(m *message) bool { return m.done >= r.extentOf(n).from && m.called <= r.extentOf(n).to+ms }
+	n.within("failed", 0, count(r.sent, func(m *message) bool { return during(m) && m.outcome != "acked" }))
+	n.child("gaps").equal("maxMillis", n.count("millis"))
+
+	overlapsFault := some(r.faults, func(f *fault) bool { return f.within(longest).length() > ms })
+	followsFault := some(r.faults, func(f *fault) bool { return f.from <= r.extentOf(n).to+ms })
+	n.require("events", hasFault(n) == overlapsFault || hasFault(n) == followsFault, fmt.Sprint("the fault: ", overlapsFault))
+}
+
+// hasOnlyOwnTrouble reports whether an outage is that of a group whose members the workload has changed.
+func (r *reference) hasOnlyOwnTrouble(outage node) bool {
+	return some(r.events(), func(e event) bool {
+		return e.group == outage.text("group") && (e.what == "members" || e.what == "churn")
+	})
+}
+
+func hasFault(outage node) bool {
+	return some(outage.list("events"), func(e node) bool { return e.values["fault"] != nil })
 }
 
 func (r *reference) isTargetFlawless() bool {
@@ -300,22 +268,24 @@ func (r *reference) isTargetFlawless() bool {
 }
 
 func (r *reference) checkOutageTotals(clients string, measured bool, limit time.Duration) {
-	own := where(r.outages, func(s *silence) bool { return s.clients == clients && int(s.end/ms) > r.millis(r.load().from) })
+	own := where(r.outages, func(n node) bool {
+		return n.text("clients") == clients && r.millis(r.extentOf(n).to) > r.millis(r.load().from) && r.stop > r.load().from
+	})
 	if !measured && own == nil {
 		return
 	}
 
 	longest, total := 0, 0
-	for _, s := range own {
-		longest = max(longest, int((s.end-s.start)/ms))
-		total += int((s.end - s.start) / ms)
+	for _, outage := range own {
+		longest = max(longest, outage.count("millis"))
+		total += outage.count("millis")
 	}
 
 	n := r.run.child("outageTotals").child(clients)
 	n.equal("count", len(own))
 	n.equal("maxMillis", longest)
 	n.equal("totalMillis", total)
-	n.equal("open", some(own, func(s *silence) bool { return s.open }))
+	n.equal("open", some(own, func(outage node) bool { return outage.flag("open") }))
 	n.equal("limitMillis", int(limit/ms))
 }
 
@@ -333,7 +303,7 @@ func (r *reference) checkMissing() {
 	for _, n := range r.run.list("outages") {
 		isKnown := r.canReadBack() && n.text("clients") == "producers"
 		n.require("missing", (n.values["missing"] != nil) == isKnown, isKnown)
-		if isKnown && n.values["fault"] != nil {
+		if isKnown && hasFault(n) {
 			n.equal("missing", fault.count("missingCount"))
 		} else if isKnown {
 			r.missing, until = r.missing+n.count("missing"), max(until, r.start+ms*time.Duration(n.count("atMillis")+n.count("millis")))

@@ -29,7 +29,7 @@ type reference struct {
 	receipts    []receipt
 	byClaim     map[claim][]receipt
 	skipped     map[claim]bool
-	outages     []*silence
+	outages     []node
 	missing     int // messages that are charged to faults and outages
 	samples     []*sample
 	passages    map[*consumerGroup]map[*message]*passage // by step

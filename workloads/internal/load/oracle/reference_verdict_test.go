@@ -48,10 +48,6 @@ func (r *reference) allThresholds() []threshold {
 }
 
 func (r *reference) checkThresholds() {
-	for _, s := range r.outages { // what the default check of a drill counts
-		r.run.element("outages", s.clients, s.broker, int(s.start/ms)).equal("unrecovered", s.b == never)
-	}
-
 	for _, t := range r.allThresholds() {
 		n := r.run.element("thresholds", t)
 		n.require("expression", n.exists(), t)
@@ -152,7 +148,7 @@ func (r *reference) hadTroubleInTheEnd() bool {
 	if r.target.spacing > 0 || failing >= 0.1 {
 		return true
 	}
-	return !r.mayProbe() && some(r.outages, func(s *silence) bool { return s.b == never })
+	return !r.mayProbe() && some(r.outages, func(n node) bool { return n.flag("open") })
 }
 
 var leadingNumber = regexp.MustCompile(`^([0-9][0-9,]*)(\.[0-9]+)?( ms| s\b)?`)

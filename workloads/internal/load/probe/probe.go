@@ -22,7 +22,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/payload"
@@ -67,7 +67,7 @@ func New(cfg Config) *Probe { return &Probe{cfg} }
 
 // Result is what the brokers did with the messages of a probe.
 type Result struct {
-	ByBroker  map[string]judge.SendCount
+	ByBroker  map[string]history.SendCount
 	LastError string
 }
 
@@ -118,7 +118,7 @@ func (r *Result) addSend(send driver.Result) {
 // runPass lets all producer groups send. If a producer does not start, all of its sends count as failed.
 func (p *Probe) runPass(ctx context.Context, pass schedule) Result {
 	var mu sync.Mutex
-	result := Result{ByBroker: map[string]judge.SendCount{}}
+	result := Result{ByBroker: map[string]history.SendCount{}}
 	record := func(send driver.Result) {
 		mu.Lock()
 		defer mu.Unlock()

@@ -16,7 +16,6 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/layout"
-	"rmqbench/workloads/internal/load/outage"
 )
 
 // A stripe holds the measurements of a few goroutines. A stripe is double-buffered, so that the goroutines never wait for
@@ -26,8 +25,7 @@ type stripe struct {
 	current  Grid[[]*Tally] // by broker; nil until first used
 	spare    Grid[[]*Tally]
 	afterRun Completions // never read
-	marks    outage.Log
-	start    time.Time // of the run
+	start    time.Time   // of the run
 	brokers  *brokerTable
 	recent   [64]broker // a cache of brokers, indexed by the last byte of the name, in which names usually differ
 	_        [64]byte   // stripes do not share a cache line
@@ -190,9 +188,6 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	if r.Outcome == driver.Acked {
 		t.LastAck = max(t.LastAck, calledAt)
 	}
-	if !m.OneWay { // without responses, nothing shows when an outage is over
-		l.stripe.marks.AddResult(broker, r.Outcome, m.Request, calledAt, at)
-	}
 
 	// Only an acknowledged send has a latency, and counts for throughput.
 	if r.Outcome == driver.OneWay {
@@ -319,25 +314,11 @@ func (r *Recorder) RecordExpected(group, phase int, delayed bool) {
 	}
 }
 
-// SetStart sets the time from which marks count. It must precede the first result.
+// SetStart sets the time from which the times of a tally count. It must precede the first result.
 func (r *Recorder) SetStart(at time.Time) {
 	for _, s := range r.stripes {
 		s.start = at
 	}
-}
-
-// usualMarks is room for the marks of an ordinary round, to which the caller adds those of its members.
-const usualMarks = 16
-
-// TakeMarks returns the marks of the results since the last call.
-func (r *Recorder) TakeMarks() []outage.Mark {
-	marks := make([]outage.Mark, 0, usualMarks)
-	for _, s := range r.stripes {
-		s.mu.Lock()
-		marks = s.marks.Take(marks, s.brokers.nameOf)
-		s.mu.Unlock()
-	}
-	return outage.Merge(marks)
 }
 
 // Collect passes everything recorded since the last call to f. A tally is valid only during the call. Only one

@@ -1,4 +1,4 @@
-package failover
+package outage
 
 import (
 	"slices"
@@ -45,7 +45,7 @@ func masterWithheldMessages(f *results.Fault) bool {
 	if served == nil {
 		return false
 	}
-	return readable == nil || readable.AfterMicros-served.AfterMicros > stallThreshold.Microseconds()
+	return readable == nil || readable.AfterMicros-served.AfterMicros > stallLimit.Microseconds()
 }
 
 // slavesHadAllMessages reports whether a slave could deliver every acknowledged message. With controllers, a slave holds
@@ -63,5 +63,5 @@ func consumersWaitedForMaster(f *results.Fault) bool {
 
 	// The workload's consumers may find the master slightly before the probes do.
 	served := f.Step(results.StepServed)
-	return served != nil && consumed.AfterMicros > served.AfterMicros-stallThreshold.Microseconds()
+	return served != nil && consumed.AfterMicros > served.AfterMicros-stallLimit.Microseconds()
 }

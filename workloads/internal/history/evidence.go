@@ -1,0 +1,101 @@
+package history
+
+import (
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/sysmon/interference"
+)
+
+// Evidence is what a run knows only when its load has ended.
+type Evidence struct {
+	Driver string // name of the run's driver
+	Abort  Abort
+	// IsKilled says that the run has gathered no evidence, and that its files end at different times.
+	IsKilled bool          `json:"-"`
+	Stopped  time.Duration // when the drain ended, or the run was aborted
+	// Failures say what went wrong around the measurement, such as results that could not be written. They make the run
+	// incomplete.
+	Failures []i18n.Message
+
+	// Faults have what their probes and the read-back have found, and nothing about the workload's clients.
+	Faults []results.Fault
+	// MissingAfter has results.Outage.Missing of the outages that overlap no fault, by their AtMillis.
+	MissingAfter map[int64]*int64
+
+	End EndState
+	// CannotRead means that the run has no means or no right to read its topics back.
+	CannotRead bool
+	// ReadBackErr says why the target did not serve the read-back, and Expired that retention has deleted messages first.
+	ReadBackErr i18n.Message
+	Expired     bool
+
+	Groups []GroupEvidence // by consumer group
+	// Receiving means that messages were still arriving when the drain ended, and LongestDelay is how long the brokers may
+	// hold back a message. Both affect only the advice.
+	Receiving    bool
+	LongestDelay time.Duration
+	Answering    bool // results of a service were still arriving when the drain ended
+
+	Backlogs     []Backlog // by phase of the run
+	ClientErrors []ClientError
+	// Behaviors are those of all generators. Their groups have the names of the plan, and their times are times of the run.
+	Behaviors []driver.Behavior
+
+	Generators []GeneratorHealth // without those that have died
+	// GeneratorFaults say that requests failed because a generator lacked files or ports, or because its JVM stalled.
+	// Such errors are not the target's.
+	GeneratorFaults []i18n.Message
+
+	// TargetNotes are about the target, and Notes about the run and what it could not see. Neither affects the result.
+	TargetNotes, Notes []i18n.Message
+}
+
+// GroupEvidence says why messages of a consumer group may be unaccounted for.
+type GroupEvidence struct {
+	Shared            bool // the group had members outside the run
+	DeadLettersUnread bool // its handlers fail, and its dead letter queue could not be read
+}
+
+// Backlog is the work of earlier phases that a phase had to wait for. A count is 0 if it was no more than what is normally
+// in transit.
+type Backlog struct{ Sends, Deliveries int64 }
+
+// EndState is what the run has found out about the target after the load.
+type EndState struct {
+	Down     []string // nodes that have died, or that did not start again after a fault
+	LeftDown []string // brokers that a planned fault keeps from serving beyond the end of the run
+	Unrouted []string // brokers that have left the route
+	// Unreachable means that a broker did not respond to the last queries of the run.
+	Unreachable bool
+	// Probe has the sends of a new producer, by broker. It is nil if the run may not send any.
+	Probe      map[string]SendCount
+	ProbeError string // of the last send of the probe that failed
+}
+
+// Abort says why a run ends early. The zero value means that it does not.
+type Abort struct {
+	Reason    i18n.Message
+	Threshold *results.Threshold // that has failed; nil if there is another cause
+}
+
+// GeneratorHealth says how a generator and its machine fared after the warm-up.
+type GeneratorHealth struct {
+	Index        int
+	Host         string // empty unless the run is distributed
+	Lateness     results.Latency
+	Interference interference.Totals
+	ClockStep    time.Duration // the largest step of its wall clock; 0 if there was none
+}
+
+// ClientError has the failed requests of one kind with one response code.
+type ClientError struct {
+	Op        driver.Op
+	Count     int64
+	Reason    i18n.Message // as the broker or the client gave it
+	Permanent bool         // a broker has rejected the requests for a reason that is not transient
+	// The latest series of errors lasted from Since to Last. Another error before Until would have continued it.
+	Since, Last, Until time.Time
+}

@@ -1,0 +1,91 @@
+package load
+
+import (
+	"context"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
+	"rmqbench/workloads/internal/load/clock"
+)
+
+// The nodes are polled often only while faults are expected, because each poll connects to several nodes.
+const (
+	nodePollInterval = 500 * time.Millisecond
+	nodeIdleInterval = 5 * time.Second
+)
+
+// nodeWatcher keeps the state of the nodes current, and records when a node goes down and returns.
+type nodeWatcher struct {
+	query     func(context.Context) []results.NodeState
+	isDrill   bool
+	clock     *clock.Run
+	collector *collector
+	events    *eventLog
+	live      *liveLog
+
+	lastUp map[string]upState // a node that was down from the start is absent
+	down   map[string]history.Event
+}
+
+// upState says when a node was last up, and which broker it then belonged to.
+type upState struct {
+	at     time.Duration
+	broker string
+}
+
+// run polls until ctx ends. Nothing waits for a slow poll.
+func (w *nodeWatcher) run(ctx context.Context) {
+	var lastPoll time.Time
+	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
+		if w.isDrill || len(w.down) > 0 || w.live.isFaultWatched() || time.Since(lastPoll) >= nodeIdleInterval {
+			w.poll(ctx)
+			lastPoll = time.Now()
+		}
+	}
+}
+
+func (w *nodeWatcher) poll(ctx context.Context) {
+	asked := w.clock.Elapsed()
+	nodes := w.query(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+
+	now := w.clock.Elapsed()
+	w.live.setNodes(nodes)
+
+	for _, node := range nodes {
+		lastUp, wasUp := w.lastUp[node.Name]
+		event, wasDown := w.down[node.Name]
+
+		switch {
+		case node.Up == nil:
+		case *node.Up:
+			w.lastUp[node.Name] = upState{at: asked, broker: node.Broker}
+			if wasDown {
+				event.To = now
+				delete(w.down, node.Name)
+				w.recordChange(event, "up", now, i18n.Coded("node.up", "%s is up again", node.Name))
+			}
+		case wasUp && !wasDown && !w.live.hasFaultOn(node.Name) && !w.collector.isInjecting(node.Name): // a fault is an event already
+			event = history.Event{
+				Kind:      history.NodeDown,
+				Subject:   node.Name,
+				Broker:    lastUp.broker,
+				NotBefore: lastUp.at,
+				From:      now,
+				To:        history.Never,
+			}
+			w.down[node.Name] = event
+			w.recordChange(event, string(history.NodeDown), now, i18n.Coded("node.down", "%s is down", node.Name))
+		}
+	}
+}
+
+func (w *nodeWatcher) recordChange(event history.Event, what string, at time.Duration, text i18n.Message) {
+	w.collector.recordEvent(event)
+	w.events.addEvent(results.Event{AtMillis: at.Milliseconds(), What: what, Target: event.Subject, Result: text})
+	w.live.addObserved(results.LiveEvent{AtMillis: at.Milliseconds(), Kind: results.LiveRoute, Subject: event.Subject, Message: text})
+}
