@@ -10,6 +10,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
+	"rmqbench/report/reporttest"
 	"rmqbench/report/tty"
 	"rmqbench/results"
 )
@@ -173,7 +174,7 @@ func inject(r *results.Run, faults ...results.Fault) {
 	for i, f := range faults {
 		for _, clients := range []string{results.Producers, results.Consumers} {
 			gap := results.LongestGapOf(clients)
-			r.Outages = append(r.Outages, results.Outage{Clients: clients, Millis: f.Gap[gap], Fault: &i})
+			r.Outages = append(r.Outages, reporttest.Outage(clients, 0, f.Gap[gap], i))
 		}
 	}
 }
@@ -306,7 +307,7 @@ func TestOutageWithoutFault(t *testing.T) {
 		"Outage for consumers not measured no send waits")
 	rec.Run.Workload.Drill = false
 	rec.Run.Outages = []results.Outage{
-		{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, ResolutionMillis: 20, Open: true},
+		{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, Open: true},
 	}
 	wantAll(t, Summary(rec, tty.Options{}), "≥ 5.01 s broker-b, from 300 ms on", "producers broker-b – 300 ms ≥ 5.01 s 20 ms –")
 }

@@ -10,9 +10,9 @@ func IsGeneratedPage(page []byte) bool {
 	return bytes.Contains(page, []byte(`<meta name="generator" content="rmqbench"/>`))
 }
 
-// fileSignatures identify the kinds of files that gate and history write.
+// fileSignatures identify the kinds of files that gate and trend write.
 var fileSignatures = [][]byte{
-	[]byte("<!-- rmqbench gate -->"), []byte("<!-- rmqbench history -->"), []byte(`<testsuites name="rmqbench gate"`),
+	[]byte("<!-- rmqbench gate -->"), []byte("<!-- rmqbench trend -->"), []byte(`<testsuites name="rmqbench gate"`),
 }
 
 // SameKind reports whether old and now are rmqbench files of the same kind (HTML page, Markdown or JUnit XML),

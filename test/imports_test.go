@@ -51,18 +51,25 @@ var importRules = []struct{ from, to string }{
 	{"~/drivers/*/...", "workloads workloads/driver ~/drivers/rocketmq ~/drivers/grpcapi ~/drivers/othersystem"},
 	{"~/drivers", "workloads/driver/... ~/drivers/... ~/usage profiles profiles/target internal/filter"},
 
+	// The analysis knows only the plan, the history and the record. The judge uses the names of requests from package driver.
+	{"~/analysis/judge", "workloads ~/arrival ~/history workloads/driver workloads/sysmon/interference profiles/faults results"},
+	{"~/analysis/...", "workloads ~/analysis/... ~/history results"},
+
 	// The engine knows no protocol: it reaches a cluster through a driver.
-	{"~/analysis/judge", "workloads ~/arrival workloads/driver workloads/sysmon/interference results"},
+	{"~/history", "workloads workloads/driver workloads/sysmon/interference results"},
+	{"~/ledger", enginePackages + "~/history"},
+	{"~~/paths", "~/history workloads/driver results"},
+	{"~~/recorder", enginePackages + "~/ledger ~~/layout"},
 	{"~/flow", enginePackages},
 	{"~/resources", "workloads workloads/driver"},
 	{"~~/generator", enginePackages + observationPackages + "~~/clock ~~/failover ~/arrival ~/rpc workloads/sysmon"},
-	{"~~/accounting", observationPackages + "~~/lag ~~/search ~/analysis/judge workloads workloads/driver results"},
+	{"~~/accounting", observationPackages + "~~/lag ~~/search workloads workloads/driver results"},
 	{"~~/lag", "workloads/driver results results/stats"},
 	{"~~/search", "workloads results"},
 	{"~~/provision", "~~/layout ~/resources workloads workloads/driver results"},
 	{"~~/readback", enginePackages + "~~/layout ~/ledger profiles/faults"},
-	{"~~/probe", enginePackages + "~~/clock ~~/layout ~/analysis/judge"},
-	{"~/load/...", enginePackages + "~/load/... ~/arrival ~/analysis/diagnosis ~/flow ~/analysis/judge ~/ledger ~/resources ~/rpc " +
+	{"~~/probe", enginePackages + "~~/clock ~~/layout ~/history"},
+	{"~/load/...", enginePackages + "~/load/... ~/arrival ~/analysis/... ~/flow ~/history ~/ledger ~/resources ~/rpc " +
 		"profiles profiles/faults internal/spool workloads/sysmon/..."},
 
 	// What surrounds the engine. Only runner knows all of it, and none of it knows runner.
@@ -114,7 +121,7 @@ const (
 	commonPackages = "internal/i18n internal/secret internal/setting internal/bug internal/child "
 
 	enginePackages      = "workloads workloads/driver ~/payload ~/random results "
-	observationPackages = "~/flow ~/ledger ~~/layout ~~/observation ~~/outage ~~/recorder "
+	observationPackages = "~/flow ~/ledger ~~/layout ~~/observation ~/history ~~/paths ~~/recorder "
 	targetPackages      = "workloads workloads/driver/... ~/access ~/drivers ~/usage profiles profiles/faults results "
 	profilePackages     = "profiles/... internal/dirlock internal/kubectl internal/properties internal/strictyaml "
 
@@ -227,7 +234,6 @@ func TestImportsGoOneWay(t *testing.T) {
 		}
 	}
 }
-
 
 // TestImportRules checks that the rules reject what they are meant to.
 func TestImportRules(t *testing.T) {

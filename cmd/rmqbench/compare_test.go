@@ -132,8 +132,8 @@ func TestSeriesOfArchives(t *testing.T) {
 		}
 	}
 
-	if stdout, stderr, code := execute(t, "history", kept); code != 0 || !strings.Contains(stdout, "runs 10 ") {
-		t.Errorf("history: exit code %d: %s%s", code, stdout, stderr)
+	if stdout, stderr, code := execute(t, "trend", kept); code != 0 || !strings.Contains(stdout, "runs 10 ") {
+		t.Errorf("trend: exit code %d: %s%s", code, stdout, stderr)
 	}
 	if err := os.Rename(kept, filepath.Join(runs, "copies")); err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	for _, args := range [][]string{
 		{"export", run}, {"export", run, "--format", "openmetrics"}, {"export", series, "--pool"},
 		{"report", run}, {"report", run, "--json"}, {"compare", root, "--csv", "--out", filepath.Join(dir, "compare.html")},
-		{"history", root, "--json"},
+		{"trend", root, "--json"},
 		{"gate", series, "--annotate"}, {"validate", workload}, {"report", hostile},
 	} {
 		stdout, stderr, _ := execute(t, args...)

@@ -210,7 +210,7 @@ func TestGateInActions(t *testing.T) {
 	}
 }
 
-func TestHistoryCommand(t *testing.T) {
+func TestTrendCommand(t *testing.T) {
 	t.Parallel()
 
 	root := writeTwoSeries(t, nil)
@@ -229,7 +229,7 @@ func TestHistoryCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	page := filepath.Join(t.TempDir(), "history.html")
+	page := filepath.Join(t.TempDir(), "trend.html")
 	invalid := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Verdict.Status = results.Invalid })
 	for _, tt := range []struct {
 		args           []string
@@ -237,12 +237,12 @@ func TestHistoryCommand(t *testing.T) {
 		stdout, stderr string
 	}{
 		{[]string{root}, 0, "w against java-single with wire", ""},
-		{[]string{root, "--out", page}, 0, "History: " + page, ""},
+		{[]string{root, "--out", page}, 0, "Trend: " + page, ""},
 		{[]string{root}, 0, `its schema is "rmqbench.run/v7"`, ""},
-		{[]string{root + "/", "--markdown"}, 0, "## History of 2 series", ""},
+		{[]string{root + "/", "--markdown"}, 0, "## Trend of 2 series", ""},
 		{[]string{root}, 0, "Excluded: the runs of the capacity search", ""},
-		{[]string{search}, 0, "History: smoke against go-single", ""},
-		{[]string{root, "--json"}, 0, `{"schema":"rmqbench.history/v1","series":[{`, ""},
+		{[]string{search}, 0, "Trend: smoke against go-single", ""},
+		{[]string{root, "--json"}, 0, `{"schema":"rmqbench.trend/v1","series":[{`, ""},
 		{[]string{root, "--metric", "frob"}, 2, "", "no run has a metric called frob"},
 		{[]string{filepath.Join(root, "other")}, 2, "", "no valid run"},
 		{[]string{t.TempDir()}, 2, "", "holds no run"},
@@ -251,7 +251,7 @@ func TestHistoryCommand(t *testing.T) {
 		{nil, 2, "", "there are no runs in results/runs: make some"},
 	} {
 		t.Run(strings.Join(tt.args, " "), func(t *testing.T) {
-			stdout, stderr, code := execute(t, append([]string{"history"}, tt.args...)...)
+			stdout, stderr, code := execute(t, append([]string{"trend"}, tt.args...)...)
 			if code != tt.code || !strings.Contains(stdout, tt.stdout) || !strings.Contains(stderr, tt.stderr) {
 				t.Errorf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
 			}

@@ -83,7 +83,7 @@ func TestChineseOutput(t *testing.T) {
 		"validate DIR/bad.yaml", "validate DIR/tab.yaml", "validate DIR/anchor.yaml", "validate smoke --profile DIR/profile.yaml",
 		"capacity steady --headroom 99%", "capacity steady --threshold x", "compare smoke", "compare smoke --vary java.heap=x,y",
 		"report DIR", "report DIR/none", "report DIR/bad.yaml", "export DIR --format x", "export DIR --percentiles x", "gate DIR",
-		"history DIR", "import smoke", "run smoke --aa", "calibrate --data DIR/none --file DIR/c.json",
+		"trend DIR", "import smoke", "run smoke --aa", "calibrate --data DIR/none --file DIR/c.json",
 		"cluster status --dir DIR", "cluster fault kil a --dir DIR", "cluster fault delay a", "cluster up external --dir DIR",
 	} {
 		args := strings.Fields(strings.ReplaceAll(line, "DIR", dir))

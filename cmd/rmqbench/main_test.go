@@ -164,7 +164,7 @@ func (closedPipe) Write([]byte) (int, error) {
 func TestBrokenPipe(t *testing.T) {
 	t.Parallel()
 
-	for _, args := range [][]string{{"list"}, {"export", goldenRun}, {"history", goldenRun, "--json"}} {
+	for _, args := range [][]string{{"list"}, {"export", goldenRun}, {"trend", goldenRun, "--json"}} {
 		var output bytes.Buffer
 		s := &state{args: args, getenv: func(string) string { return "" }, stdout: closedPipe{}, stderr: &output}
 		if code := s.main(t.Context()); code != exitFailed || output.Len() > 0 {

@@ -70,7 +70,7 @@ func newRoot(s *state) *cobra.Command {
 	root.SetFlagErrorFunc(s.explainFlagError)
 	root.SetHelpCommand(newHelp())
 	addGroup(root, "Run:", newRun(s), newCompare(s), newCapacity(s), newGenerator(s))
-	addGroup(root, "Analyse:", newReport(s), newUI(s), newGate(s), newHistory(s), newExport(s))
+	addGroup(root, "Analyse:", newReport(s), newUI(s), newGate(s), newTrend(s), newExport(s))
 	addGroup(root, "Set up:", newList(s), newInit(s), newValidate(s), newCluster(s), newCalibrate(s), newCleanup(s))
 	root.AddCommand(newVersion(s), newNode(s), newCoordinator(s), newEcho(s))
 	groupFlags(root)

@@ -111,14 +111,14 @@ func openReadable(args []string) (recs []*results.Record, skipped []i18n.Message
 		}
 
 		for _, search := range searches {
-			skipped = append(skipped, i18n.Coded("history.capacitySearch",
+			skipped = append(skipped, i18n.Coded("trend.capacitySearch",
 				"Excluded: the runs of the capacity search %s, each of which has its own rate.", search))
 		}
 
 		for _, path := range paths {
 			rec, err := openPath(path)
 			if err != nil {
-				skipped = append(skipped, i18n.Coded("history.unreadable", "Excluded: %v.", err))
+				skipped = append(skipped, i18n.Coded("trend.unreadable", "Excluded: %v.", err))
 				continue
 			}
 			recs = append(recs, rec)
@@ -132,7 +132,7 @@ func openReadable(args []string) (recs []*results.Record, skipped []i18n.Message
 }
 
 // splitCapacitySteps removes the runs of capacity searches below dir, and returns the directories of those
-// searches. In a history each step would be a series of its own.
+// searches. In a trend each step would be a series of its own.
 func splitCapacitySteps(dir string, runs []string) (rest, searches []string) {
 	for _, run := range runs {
 		in := filepath.Dir(run)

@@ -9,25 +9,25 @@ import (
 	"rmqbench/results"
 )
 
-type historyFlags struct {
+type trendFlags struct {
 	json, markdown bool
 	out, minEffect string
-	gate.HistoryOptions
+	gate.TrendOptions
 }
 
-func newHistory(s *state) *cobra.Command {
-	f := &historyFlags{}
+func newTrend(s *state) *cobra.Command {
+	f := &trendFlags{}
 	cmd := &cobra.Command{
-		Use:   "history [DIR|RUN…]",
+		Use:   "trend [DIR|RUN…]",
 		Short: "Show how the metrics of a workload changed over time",
 		Long: "Show how the metrics of a workload changed over time, and when.\n\n" +
 			"DIR holds runs, or directories of runs (default results/runs). Runs with the same workload, cluster,\n" +
 			"driver and machine form a series. Unreadable and invalid runs are listed and skipped.",
-		Example: "  rmqbench history\n" +
-			"  rmqbench history nightly/ --metric rush.send --out history.html\n" +
-			"  rmqbench history nightly/ --json",
+		Example: "  rmqbench trend\n" +
+			"  rmqbench trend nightly/ --metric rush.send --out trend.html\n" +
+			"  rmqbench trend nightly/ --json",
 		ValidArgsFunction: completeRuns,
-		RunE:              func(_ *cobra.Command, args []string) error { return s.showHistory(args, f) },
+		RunE:              func(_ *cobra.Command, args []string) error { return s.showTrend(args, f) },
 	}
 
 	flags := cmd.Flags()
@@ -41,7 +41,7 @@ func newHistory(s *state) *cobra.Command {
 	return cmd
 }
 
-func (s *state) showHistory(args []string, f *historyFlags) error {
+func (s *state) showTrend(args []string, f *trendFlags) error {
 	var err error
 	if f.MinEffect, err = parseEffect(f.minEffect); err != nil {
 		return usageError(err)
@@ -60,25 +60,25 @@ func (s *state) showHistory(args []string, f *historyFlags) error {
 		f.Dir = filepath.Dir(f.out)
 	}
 
-	h, err := gate.NewHistory(recs, f.HistoryOptions)
+	trend, err := gate.NewTrend(recs, f.TrendOptions)
 	if err != nil {
 		return usageError(err)
 	}
 
 	if f.out != "" {
-		if err := replaceGenerated(f.out, h.HTML); err != nil {
+		if err := replaceGenerated(f.out, trend.HTML); err != nil {
 			return usagef("writing --out: %w", err)
 		}
 	}
 
 	switch {
 	case f.json:
-		return h.JSON(s.stdout)
+		return trend.JSON(s.stdout)
 	case f.markdown:
-		return s.printf("%s", h.Markdown())
+		return s.printf("%s", trend.Markdown())
 	case f.out != "":
-		return s.printf("%s\nHistory: %s\n", h.Text(s.screen()), f.out)
+		return s.printf("%s\nTrend: %s\n", trend.Text(s.screen()), f.out)
 	}
 
-	return s.printf("%s", h.Text(s.screen()))
+	return s.printf("%s", trend.Text(s.screen()))
 }

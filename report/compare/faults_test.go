@@ -122,7 +122,7 @@ func TestCompareClients(t *testing.T) {
 		rec.Run.Driver = driver
 		rec.Run.ID += driver
 		rec.Run.Faults[0].Ranges = map[string]results.OutageRange{
-			results.Producers: {Clients: 15, MinMillis: 1200, MedianMillis: int64(8100 + i*100), MaxMillis: 14_900},
+			results.Producers: {Paths: 15, MinMillis: 1200, MedianMillis: int64(8100 + i*100), MaxMillis: 14_900},
 		}
 		recs = append(recs, rec)
 	}

@@ -40,14 +40,14 @@ func TestFirstScreenHasConditionsAndNoInternalNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := NewHistory(recs, HistoryOptions{})
+	h, err := NewTrend(recs, TrendOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	for name, text := range map[string]string{
 		"the gate's page": firstScreenOf(t, g.HTML), "the gate's summary": g.Text(tty.Options{}),
-		"the history's page": firstScreenOf(t, h.HTML),
+		"the trend's page": firstScreenOf(t, h.HTML),
 	} {
 		reporttest.CheckPlainWords(t, name, text, "warmUp")
 		if !strings.Contains(text, "not warmed up") {

@@ -1,10 +1,10 @@
 // Package gate decides for CI whether runs pass their thresholds and show no regression against a baseline
-// (Gate), and finds lasting changes in a series of runs (History).
+// (Gate), and finds lasting changes in a series of runs (Trend).
 //
 // A gate has no rules for thresholds: its verdict is the worst of its runs' verdicts and of the comparison. The
 // comparison passes only on evidence, so too few or too noisy runs are inconclusive. Its false alarm
 // rate is controlled for all metrics together. Output for programs (JUnit, annotations, JSON) is always
-// English. Gate and History are not modified after their constructors return.
+// English. Gate and Trend are not modified after their constructors return.
 package gate
 
 import (

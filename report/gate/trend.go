@@ -23,14 +23,14 @@ import (
 	"rmqbench/results/stats"
 )
 
-// HistorySchema names the format that History.JSON writes.
-const HistorySchema = "rmqbench.history/v1"
+// TrendSchema names the format that Trend.JSON writes.
+const TrendSchema = "rmqbench.trend/v1"
 
 // maxRuns is the number of most recent runs of a series that are analysed.
 const maxRuns = 200
 
-// HistoryOptions configure a history. The zero value has usable defaults.
-type HistoryOptions struct {
+// TrendOptions configure a trend. The zero value has usable defaults.
+type TrendOptions struct {
 	MinEffect  float64        // smallest relative change that counts; 0 means 0.05
 	Metric     string         // only metrics whose name contains this text
 	Unreadable []i18n.Message // runs that could not be read, to be listed
@@ -38,46 +38,46 @@ type HistoryOptions struct {
 	Dir        string // directory of the page, for links to the runs' reports; no links if empty
 }
 
-// History has one series of runs for each workload, target, driver and machine, with the change points of its
+// Trend has one series of runs for each workload, target, driver and machine, with the change points of its
 // metrics.
-type History struct {
+type Trend struct {
 	l       locale.Language
 	skipped []i18n.Message // sentences: which runs were left out, and why
-	series  []*historySeries
+	series  []*trendSeries
 }
 
-type historySeries struct {
+type trendSeries struct {
 	*results.Baseline
 	l            locale.Language
 	runs         []*results.Run
 	tool         results.Tool
-	links        []string        // to the report of each run, or ""
-	set          []string        // the settings, as PATH=VALUE
-	distinctions []string        // what distinguishes it from other series with the same name
-	phase        string          // the busiest one
-	minRuns      int             // needed to detect a change
-	changes      []historyChange // the newest first
+	links        []string      // to the report of each run, or ""
+	set          []string      // the settings, as PATH=VALUE
+	distinctions []string      // what distinguishes it from other series with the same name
+	phase        string        // the busiest one
+	minRuns      int           // needed to detect a change
+	changes      []trendChange // the newest first
 	// inconclusive names the metrics without a change whose runs cannot rule one out either.
 	inconclusive []string
 }
 
-// historyChange is a change point of one metric. At is an index of runs, not of values.
-type historyChange struct {
+// trendChange is a change point of one metric. At is an index of runs, not of values.
+type trendChange struct {
 	metric *results.BaselineMetric
 	stats.ChangePoint
 }
 
-// ErrNoHistory reports that there is no valid run.
-var ErrNoHistory = i18n.Errorf("there is no valid run for a history")
+// ErrNoTrend reports that there is no valid run.
+var ErrNoTrend = i18n.Errorf("there is no valid run for a trend")
 
-// NewHistory sorts runs into series and looks for changes. It leaves out runs that are not
+// NewTrend sorts runs into series and looks for changes. It leaves out runs that are not
 // valid, and names them.
-func NewHistory(recs []*results.Record, o HistoryOptions) (*History, error) {
-	h := &History{l: o.Lang, skipped: slices.Clone(o.Unreadable)}
-	groups := h.groupRuns(recs)
+func NewTrend(recs []*results.Record, o TrendOptions) (*Trend, error) {
+	trend := &Trend{l: o.Lang, skipped: slices.Clone(o.Unreadable)}
+	groups := trend.groupRuns(recs)
 	if len(groups) == 0 {
-		why := []error{ErrNoHistory}
-		for _, reason := range h.skipped {
+		why := []error{ErrNoTrend}
+		for _, reason := range trend.skipped {
 			why = append(why, reason.Map(locale.Clean).Err())
 		}
 		return nil, errors.Join(why...)
@@ -85,27 +85,27 @@ func NewHistory(recs []*results.Record, o HistoryOptions) (*History, error) {
 
 	for _, runs := range groups {
 		if more := len(runs) - maxRuns; more > 0 {
-			h.skipped = append(h.skipped, i18n.Sprintf("%s of %s are excluded: only the newest %s are analysed.",
+			trend.skipped = append(trend.skipped, i18n.Sprintf("%s of %s are excluded: only the newest %s are analysed.",
 				countRuns(more), runs[0].Run.Workload.Name, formatCount(maxRuns)))
 			runs = runs[more:]
 		}
 		if s := newSeries(runs, o); len(s.Metrics) > 0 {
-			h.series = append(h.series, s)
+			trend.series = append(trend.series, s)
 		}
 	}
 
-	if len(h.series) == 0 {
-		return nil, i18n.Errorf("%w: no run has a metric called %s", ErrNoHistory,
+	if len(trend.series) == 0 {
+		return nil, i18n.Errorf("%w: no run has a metric called %s", ErrNoTrend,
 			i18n.Or(i18n.Plain(locale.Clean(o.Metric)), i18n.Sprintf("anything")))
 	}
 
-	slices.SortStableFunc(h.series, func(a, b *historySeries) int { return len(b.Runs) - len(a.Runs) })
-	h.disambiguateNames()
-	return h, nil
+	slices.SortStableFunc(trend.series, func(a, b *trendSeries) int { return len(b.Runs) - len(a.Runs) })
+	trend.disambiguateNames()
+	return trend, nil
 }
 
 // groupRuns sorts the valid runs by time and groups them by workload, target, driver and machine.
-func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record) {
+func (trend *Trend) groupRuns(recs []*results.Record) (groups [][]*results.Record) {
 	recs = slices.Clone(recs)
 	slices.SortStableFunc(recs, func(a, b *results.Record) int {
 		return cmp.Or(a.Run.Started.Compare(b.Run.Started), strings.Compare(a.Run.ID, b.Run.ID))
@@ -116,7 +116,7 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 	var of []*results.Baseline // one for each group
 	for _, r := range recs {
 		if s := r.Run.Verdict.Status; s != results.Valid {
-			h.skipped = append(h.skipped, i18n.Sprintf("%s is %s and is excluded.", r.Run.ID, i18n.Term(string(s))))
+			trend.skipped = append(trend.skipped, i18n.Sprintf("%s is %s and is excluded.", r.Run.ID, i18n.Term(string(s))))
 			continue
 		}
 
@@ -134,17 +134,17 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 }
 
 // disambiguateNames extends equal series names with what distinguishes the series.
-func (h *History) disambiguateNames() {
-	for _, of := range []func(*historySeries) []string{
-		func(s *historySeries) []string { return s.set },
-		func(s *historySeries) []string { return []string{s.Machine.String()} },
-		func(s *historySeries) []string { return []string{fmt.Sprintf("seed=%d", s.Workload.Seed)} },
-		func(s *historySeries) []string { return []string{"sha256=" + results.ShortHash(s.Workload.SHA256)} },
+func (trend *Trend) disambiguateNames() {
+	for _, of := range []func(*trendSeries) []string{
+		func(s *trendSeries) []string { return s.set },
+		func(s *trendSeries) []string { return []string{s.Machine.String()} },
+		func(s *trendSeries) []string { return []string{fmt.Sprintf("seed=%d", s.Workload.Seed)} },
+		func(s *trendSeries) []string { return []string{"sha256=" + results.ShortHash(s.Workload.SHA256)} },
 	} {
-		for _, others := range present.Group(h.series, (*historySeries).name) {
+		for _, others := range present.Group(trend.series, (*trendSeries).name) {
 			for _, s := range others {
 				for _, v := range of(s) {
-					if slices.ContainsFunc(others, func(o *historySeries) bool { return !slices.Contains(of(o), v) }) {
+					if slices.ContainsFunc(others, func(o *trendSeries) bool { return !slices.Contains(of(o), v) }) {
 						s.distinctions = append(s.distinctions, locale.Clean(v))
 					}
 				}
@@ -153,10 +153,10 @@ func (h *History) disambiguateNames() {
 	}
 }
 
-func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
+func newSeries(recs []*results.Record, o TrendOptions) *trendSeries {
 	newest := &recs[len(recs)-1].Run
 	busy, _ := present.BusiestPhase(newest)
-	series := &historySeries{
+	series := &trendSeries{
 		l:        o.Lang,
 		Baseline: results.NewBaseline(recs, o.Metric),
 		runs:     present.RunsOf(recs),
@@ -204,22 +204,22 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 
 		for _, b := range breaks {
 			b.At = runs[b.At]
-			series.changes = append(series.changes, historyChange{m, b})
+			series.changes = append(series.changes, trendChange{m, b})
 		}
 	}
 
-	slices.SortStableFunc(series.changes, func(a, b historyChange) int {
+	slices.SortStableFunc(series.changes, func(a, b trendChange) int {
 		return cmp.Or(b.At-a.At, cmp.Compare(stats.Change(b.Ratio), stats.Change(a.Ratio)))
 	})
 	return series
 }
 
-func (c *historyChange) isRegression() bool {
+func (c *trendChange) isRegression() bool {
 	return (c.Ratio > 1) == (c.metric.Direction() == results.Lower)
 }
 
 // JSON writes every value and every change.
-func (h *History) JSON(w io.Writer) error {
+func (trend *Trend) JSON(w io.Writer) error {
 	type change struct {
 		Metric string   `json:"metric"`
 		Run    string   `json:"run"` // the first that is different
@@ -239,9 +239,9 @@ func (h *History) JSON(w io.Writer) error {
 		Schema  string   `json:"schema"`
 		Series  []series `json:"series"`
 		LeftOut []string `json:"leftOut"`
-	}{HistorySchema, []series{}, []string{}}
+	}{TrendSchema, []series{}, []string{}}
 
-	for _, s := range h.series {
+	for _, s := range trend.series {
 		one := series{s.Baseline, []change{}, append([]string{}, s.inconclusive...)}
 		for _, c := range s.changes {
 			one.Changes = append(one.Changes,
@@ -250,41 +250,41 @@ func (h *History) JSON(w io.Writer) error {
 		out.Series = append(out.Series, one)
 	}
 
-	out.LeftOut = append(out.LeftOut, locale.English.All(h.skipped)...)
+	out.LeftOut = append(out.LeftOut, locale.English.All(trend.skipped)...)
 	if err := json.NewEncoder(w).Encode(out); err != nil {
-		return i18n.Errorf("write the history: %w", err)
+		return i18n.Errorf("write the trend: %w", err)
 	}
 	return nil
 }
 
-// Text returns the history for a terminal.
-func (h *History) Text(o tty.Options) string {
-	return h.newDocument().Text(o, nil)
+// Text returns the trend for a terminal.
+func (trend *Trend) Text(o tty.Options) string {
+	return trend.newDocument().Text(o, nil)
 }
 
-// Markdown returns the history as GitHub-flavoured Markdown.
-func (h *History) Markdown() string {
-	return "<!-- rmqbench history -->\n" + doc.Markdown(h.newDocument())
+// Markdown returns the trend as GitHub-flavoured Markdown.
+func (trend *Trend) Markdown() string {
+	return "<!-- rmqbench trend -->\n" + doc.Markdown(trend.newDocument())
 }
 
-// HTML writes the history as one self-contained page.
-func (h *History) HTML(w io.Writer) error {
+// HTML writes the trend as one self-contained page.
+func (trend *Trend) HTML(w io.Writer) error {
 	var charts []*chart.Chart
-	for i, s := range h.series {
+	for i, s := range trend.series {
 		for n, m := range s.plottedMetrics() {
 			charts = append(charts, s.metricChart(chartName(i, n), m))
 		}
 	}
-	return doc.WritePage(w, h.newDocument(), h.series[0].tool, chart.NonNil(charts))
+	return doc.WritePage(w, trend.newDocument(), trend.series[0].tool, chart.NonNil(charts))
 }
 
-func chartName(series, metric int) string { return fmt.Sprintf("history-%d-%d", series+1, metric+1) }
+func chartName(series, metric int) string { return fmt.Sprintf("trend-%d-%d", series+1, metric+1) }
 
-func (h *History) newDocument() *doc.Document {
+func (trend *Trend) newDocument() *doc.Document {
 	var runs, changes, worse int
-	var newest *historyChange
-	var where *historySeries
-	for _, s := range h.series {
+	var newest *trendChange
+	var where *trendSeries
+	for _, s := range trend.series {
 		runs += len(s.Runs)
 		changes += len(s.changes)
 
@@ -300,68 +300,68 @@ func (h *History) newDocument() *doc.Document {
 	}
 
 	document := &doc.Document{
-		Lang:    h.l,
-		Kind:    h.l.Sprintf("rmqbench history"),
-		Title:   h.title(),
-		Facts:   h.headFacts(runs),
+		Lang:    trend.l,
+		Kind:    trend.l.Sprintf("rmqbench trend"),
+		Title:   trend.title(),
+		Facts:   trend.headFacts(runs),
 		Charts:  []string{chartName(0, 0)},
-		Reasons: h.l.All(h.skipped),
+		Reasons: trend.l.All(trend.skipped),
 	}
 
-	document.Conditions = h.conditions()
+	document.Conditions = trend.conditions()
 	document.Status = doc.StatusNeutral
 	document.Mark = "="
-	document.Verdict = h.l.Sprintf("No change")
-	document.Sentence = h.l.Sprintf("These runs show no lasting change in any metric.")
-	if slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.inconclusive) > 0 }) {
+	document.Verdict = trend.l.Sprintf("No change")
+	document.Sentence = trend.l.Sprintf("These runs show no lasting change in any metric.")
+	if slices.ContainsFunc(trend.series, func(s *trendSeries) bool { return len(s.inconclusive) > 0 }) {
 		document.Mark = "?"
-		document.Verdict = h.l.Sprintf("Inconclusive")
-		document.Sentence = h.l.Sprintf(
+		document.Verdict = trend.l.Sprintf("Inconclusive")
+		document.Sentence = trend.l.Sprintf(
 			"No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
 	}
 
-	if !slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.Runs) >= s.minRuns }) {
+	if !slices.ContainsFunc(trend.series, func(s *trendSeries) bool { return len(s.Runs) >= s.minRuns }) {
 		document.Mark = "?"
-		document.Verdict = h.l.Sprintf("Too few runs")
-		document.Sentence = h.l.Sprintf("No series is long enough to show a change.")
+		document.Verdict = trend.l.Sprintf("Too few runs")
+		document.Sentence = trend.l.Sprintf("No series is long enough to show a change.")
 	}
 
 	if changes > 0 {
-		document.Mark, document.Verdict = "≠", h.l.Plural(int64(changes), "change")
+		document.Mark, document.Verdict = "≠", trend.l.Plural(int64(changes), "change")
 		document.Sentence = newest.describe(where)
 		if newest.isRegression() {
 			document.Status = doc.StatusWarning
 		}
-		document.Charts = []string{chartName(slices.Index(h.series, where), 0)}
+		document.Charts = []string{chartName(slices.Index(trend.series, where), 0)}
 	}
 
-	last := doc.Headline{Label: h.l.Sprintf("Newest change"), Value: h.l.Sprintf("none")}
+	last := doc.Headline{Label: trend.l.Sprintf("Newest change"), Value: trend.l.Sprintf("none")}
 	if newest != nil {
-		last.Value = describeChange(h.l, newest.Effect).Text
-		last.Note = locale.MetricPhrase(h.l, newest.metric.Name)
+		last.Value = describeChange(trend.l, newest.Effect).Text
+		last.Note = locale.MetricPhrase(trend.l, newest.metric.Name)
 		last.Bad = newest.isRegression()
 	}
 
 	document.Headlines = []doc.Headline{
-		{Label: h.l.Sprintf("Runs"), Value: formatCount(runs), Note: h.l.Sprintf("in %s", formatSeriesCount(h.l, len(h.series)))},
+		{Label: trend.l.Sprintf("Runs"), Value: formatCount(runs), Note: trend.l.Sprintf("in %s", formatSeriesCount(trend.l, len(trend.series)))},
 		{
-			Label: h.l.Sprintf("Changes"),
+			Label: trend.l.Sprintf("Changes"),
 			Value: formatCount(changes),
-			Note:  h.l.Sprintf("%s for the worse", formatCount(worse)),
+			Note:  trend.l.Sprintf("%s for the worse", formatCount(worse)),
 			Bad:   worse > 0,
 		},
 		last,
 	}
 
-	for i, s := range h.series {
-		document.Sections = append(document.Sections, s.newSection(i, len(h.series) > 1))
+	for i, s := range trend.series {
+		document.Sections = append(document.Sections, s.newSection(i, len(trend.series) > 1))
 	}
 
 	document.Sections = append(document.Sections, doc.Section{
 		ID:    "how",
-		Title: h.l.Sprintf("How changes are found"),
+		Title: trend.l.Sprintf("How changes are found"),
 		Lead: []string{
-			h.l.Sprintf("A change point is a position in the series where the values before and after it differ more than they " +
+			trend.l.Sprintf("A change point is a position in the series where the values before and after it differ more than they " +
 				"do in random permutations (E-divisive). A single bad run is not a change: at least four runs before it and four " +
 				"after it must show it.")},
 	})
@@ -369,15 +369,15 @@ func (h *History) newDocument() *doc.Document {
 }
 
 // conditions returns the conditions of all runs. Of their many commands, it has only the newest of each series.
-func (h *History) conditions() doc.Conditions {
+func (trend *Trend) conditions() doc.Conditions {
 	var all, newest []*results.Run
-	for _, s := range h.series {
+	for _, s := range trend.series {
 		all = append(all, s.runs...)
 		newest = append(newest, s.runs[len(s.runs)-1])
 	}
 
-	conditions := present.Conditions(h.l, all...)
-	conditions.Commands = present.Conditions(h.l, newest...).Commands
+	conditions := present.Conditions(trend.l, all...)
+	conditions.Commands = present.Conditions(trend.l, newest...).Commands
 	return conditions
 }
 
@@ -388,14 +388,14 @@ func formatSeriesCount(l locale.Language, n int) string {
 	return l.Sprintf("%s series", formatCount(n))
 }
 
-func (h *History) title() string {
-	if len(h.series) == 1 {
-		return h.l.Sprintf("History: %s", h.series[0].name())
+func (trend *Trend) title() string {
+	if len(trend.series) == 1 {
+		return trend.l.Sprintf("Trend: %s", trend.series[0].name())
 	}
-	return h.l.Sprintf("History of %s", formatSeriesCount(h.l, len(h.series)))
+	return trend.l.Sprintf("Trend of %s", formatSeriesCount(trend.l, len(trend.series)))
 }
 
-func (s *historySeries) name() string {
+func (s *trendSeries) name() string {
 	name := s.l.Sprintf("%s against %s with %s", locale.Clean(s.Workload.Name), present.ClusterName(s.l, s.runs[len(s.runs)-1]),
 		locale.Clean(s.Target.DriverLabel()))
 	if len(s.distinctions) > 0 {
@@ -404,9 +404,9 @@ func (s *historySeries) name() string {
 	return name
 }
 
-func (h *History) headFacts(runs int) []doc.Fact {
+func (trend *Trend) headFacts(runs int) []doc.Fact {
 	var starts []time.Time
-	for _, s := range h.series {
+	for _, s := range trend.series {
 		starts = append(starts, s.Runs[0].Started, s.Runs[len(s.Runs)-1].Started)
 	}
 
@@ -414,12 +414,12 @@ func (h *History) headFacts(runs int) []doc.Fact {
 	last := slices.MaxFunc(starts, time.Time.Compare)
 	const day = "2006-01-02 15:04"
 	return []doc.Fact{
-		{h.l.Sprintf("Runs"), formatCount(runs)}, {h.l.Sprintf("From"), first.UTC().Format(day)}, {h.l.Sprintf("To"),
+		{trend.l.Sprintf("Runs"), formatCount(runs)}, {trend.l.Sprintf("From"), first.UTC().Format(day)}, {trend.l.Sprintf("To"),
 			last.UTC().Format(day)},
 	}
 }
 
-func (c *historyChange) describe(s *historySeries) string {
+func (c *trendChange) describe(s *trendSeries) string {
 	sentence := s.l.Sprintf("Since %s, %s is %s; it was %s.", formatRun(s.Runs[c.At]), locale.MetricPhrase(s.l, c.metric.Name),
 		present.MetricOrError(s.l, metricDefinition(c.metric), c.Other), present.MetricOrError(s.l, metricDefinition(c.metric), c.Base))
 	if c.isRegression() {
@@ -440,7 +440,7 @@ func formatRun(r results.BaselineRun) string {
 func shortCommit(r results.BaselineRun) string { return locale.Clean(r.Commit[:min(8, len(r.Commit))]) }
 
 // runsTable links to the runs, the newest first.
-func (s *historySeries) runsTable() doc.Table {
+func (s *trendSeries) runsTable() doc.Table {
 	table := doc.Table{
 		Caption:     s.l.Sprintf("Runs"),
 		TextColumns: 2,
@@ -457,7 +457,7 @@ func (s *historySeries) runsTable() doc.Table {
 }
 
 // newSection describes the series. Among several, the metrics of a single run are only on the page.
-func (s *historySeries) newSection(i int, several bool) doc.Section {
+func (s *trendSeries) newSection(i int, several bool) doc.Section {
 	out := doc.Section{ID: fmt.Sprintf("series-%d", i+1), Title: s.name(), Brief: true}
 	if len(s.Runs) < s.minRuns {
 		out.Caveats = append(out.Caveats, s.l.Sprintf("%s cannot show a change: with %s, at least %s are needed.",
@@ -496,7 +496,7 @@ func (s *historySeries) newSection(i int, several bool) doc.Section {
 }
 
 // metricsTable has every metric with a bar for each run.
-func (s *historySeries) metricsTable() doc.Table {
+func (s *trendSeries) metricsTable() doc.Table {
 	table := doc.Table{
 		Caption:     s.l.Sprintf("Every metric, a bar for each run, from zero"),
 		TextColumns: 1,
@@ -516,7 +516,7 @@ func (s *historySeries) metricsTable() doc.Table {
 }
 
 // plottedMetrics returns the metrics that changed, topped up to two with those of the busiest phase.
-func (s *historySeries) plottedMetrics() []*results.BaselineMetric {
+func (s *trendSeries) plottedMetrics() []*results.BaselineMetric {
 	const maxCharts = 8
 	var all []*results.BaselineMetric
 	for _, c := range s.changes {
@@ -536,7 +536,7 @@ func (s *historySeries) plottedMetrics() []*results.BaselineMetric {
 	return all[:min(maxCharts, len(all))]
 }
 
-func (s *historySeries) metricChart(name string, m *results.BaselineMetric) *chart.Chart {
+func (s *trendSeries) metricChart(name string, m *results.BaselineMetric) *chart.Chart {
 	if len(s.Runs) < 2 {
 		return nil
 	}

@@ -20,7 +20,7 @@ import (
 	"rmqbench/results"
 )
 
-func TestHistory(t *testing.T) {
+func TestTrend(t *testing.T) {
 	t.Parallel()
 
 	var recs []*results.Record
@@ -41,13 +41,13 @@ func TestHistory(t *testing.T) {
 	})
 
 	slices.Reverse(recs) // directories need not be in chronological order
-	h, err := NewHistory(slices.Concat(other, recs, broken, recs[17:]),
-		HistoryOptions{Unreadable: []i18n.Message{{Text: "Left out: x."}}})
+	trend, err := NewTrend(slices.Concat(other, recs, broken, recs[17:]),
+		TrendOptions{Unreadable: []i18n.Message{{Text: "Left out: x."}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	text := h.Text(tty.Options{Width: 160})
+	text := trend.Text(tty.Options{Width: 160})
 	for _, want := range []string{
 		"Since 2025-11-12 00:00 (abcdef01)", "broken is invalid and is excluded.", "Left out: x.", "in 2 series", "+40",
 		"2 runs cannot show a change", "flashsale against go-single with wire",
@@ -57,14 +57,14 @@ func TestHistory(t *testing.T) {
 		}
 	}
 
-	for _, r := range h.series[1].metricsTable().Rows {
+	for _, r := range trend.series[1].metricsTable().Rows {
 		if newest := r.Cells[4].Text; (newest == locale.None) != (r.Cells[0].Text == "rush.send.p99") {
 			t.Errorf("the newest run has %s: %s", r.Cells[0], newest)
 		}
 	}
 
 	var page, data bytes.Buffer
-	if err := errors.Join(h.HTML(&page), h.JSON(&data)); err != nil {
+	if err := errors.Join(trend.HTML(&page), trend.JSON(&data)); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(data.String(), `"metric":"rush.send.p50","run":"run-10","index":10`) ||
@@ -84,10 +84,10 @@ func TestHistory(t *testing.T) {
 
 	page.Reset()
 	data.Reset()
-	if h, err = NewHistory(append(other, broken...), HistoryOptions{Lang: locale.Chinese}); err != nil {
+	if trend, err = NewTrend(append(other, broken...), TrendOptions{Lang: locale.Chinese}); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(h.HTML(&page), h.JSON(&data)); err != nil {
+	if err := errors.Join(trend.HTML(&page), trend.JSON(&data)); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(page.String(), "所有序列都太短") {
@@ -99,16 +99,16 @@ func TestHistory(t *testing.T) {
 	}
 
 	other[0].Run.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{results.GapServer: 60}}}
-	if h, err = NewHistory(append(other, recs...), HistoryOptions{Metric: "kill."}); err != nil || len(h.series) != 1 {
-		t.Errorf("only one series has the metric that was asked for: %+v, %v", h, err)
+	if trend, err = NewTrend(append(other, recs...), TrendOptions{Metric: "kill."}); err != nil || len(trend.series) != 1 {
+		t.Errorf("only one series has the metric that was asked for: %+v, %v", trend, err)
 	}
-	if _, err := NewHistory(broken, HistoryOptions{}); !errors.Is(err, ErrNoHistory) {
+	if _, err := NewTrend(broken, TrendOptions{}); !errors.Is(err, ErrNoTrend) {
 		t.Errorf("only invalid runs gave %v", err)
 	}
 }
 
-// TestHistoryNames: no two series of a page have the same name.
-func TestHistoryNames(t *testing.T) {
+// TestTrendNames: no two series of a page have the same name.
+func TestTrendNames(t *testing.T) {
 	t.Parallel()
 
 	var recs []*results.Record
@@ -129,13 +129,13 @@ func TestHistoryNames(t *testing.T) {
 		})...)
 	}
 
-	h, err := NewHistory(recs, HistoryOptions{})
+	trend, err := NewTrend(recs, TrendOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	var got []string
-	for _, s := range h.series {
+	for _, s := range trend.series {
 		got = append(got, strings.TrimPrefix(s.name(), "flashsale against go-single with "))
 	}
 
@@ -143,12 +143,12 @@ func TestHistoryNames(t *testing.T) {
 	if strings.Join(got, "|") != wantChanges {
 		t.Errorf("got  %s\nwant %s", strings.Join(got, "|"), wantChanges)
 	}
-	if h, err = NewHistory(recs[:6], HistoryOptions{}); err != nil || strings.Count(h.Text(tty.Options{}), "Every metric") != 1 {
+	if trend, err = NewTrend(recs[:6], TrendOptions{}); err != nil || strings.Count(trend.Text(tty.Options{}), "Every metric") != 1 {
 		t.Errorf("a series of one run has a table in the terminal (%v)", err)
 	}
 }
 
-func TestNoisyHistoryIsInconclusive(t *testing.T) {
+func TestNoisyTrendIsInconclusive(t *testing.T) {
 	t.Parallel()
 
 	for _, c := range []struct {
@@ -159,22 +159,22 @@ func TestNoisyHistoryIsInconclusive(t *testing.T) {
 		{reporttest.NoisyP99s, reporttest.SlowerP99s, "? Inconclusive"},
 		{reporttest.QuietP99s, []float64{-1, -1, -1, -1, -1, -1}, "p99 send latency in rush is n/a (errors); it was 10 ms."},
 	} {
-		h, err := NewHistory(append(reporttest.RunsWithP99("a", 1, c.before...), reporttest.RunsWithP99("a", 2, c.after...)...),
-			HistoryOptions{})
+		trend, err := NewTrend(append(reporttest.RunsWithP99("a", 1, c.before...), reporttest.RunsWithP99("a", 2, c.after...)...),
+			TrendOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if text := h.Text(tty.Options{Width: 200}); !strings.Contains(text, c.want) {
+		if text := trend.Text(tty.Options{Width: 200}); !strings.Contains(text, c.want) {
 			t.Errorf("%q is missing in %.300s", c.want, text)
 		}
-		if err := h.JSON(new(bytes.Buffer)); err != nil {
+		if err := trend.JSON(new(bytes.Buffer)); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
 // A point and a row link to the report of a run, if it has one.
-func TestHistoryLinksToRuns(t *testing.T) {
+func TestTrendLinksToRuns(t *testing.T) {
 	t.Parallel()
 
 	root := t.TempDir()
@@ -186,13 +186,13 @@ func TestHistoryLinksToRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	h, err := NewHistory(recs, HistoryOptions{Dir: filepath.Join(root, "pages")})
+	trend, err := NewTrend(recs, TrendOptions{Dir: filepath.Join(root, "pages")})
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	var b bytes.Buffer
-	if err := h.HTML(&b); err != nil {
+	if err := trend.HTML(&b); err != nil {
 		t.Fatal(err)
 	}
 

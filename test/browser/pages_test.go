@@ -28,7 +28,7 @@ func TestPages(t *testing.T) {
 	rmqbench(t, dir, 0, "compare", "before", "after", "--out", "compare.html")
 	rmqbench(t, dir, 0, "gate", "before", "--baseline", "baseline.json", "--update")
 	rmqbench(t, dir, 99, "gate", "after", "--baseline", "baseline.json", "--html", "gate.html")
-	rmqbench(t, dir, 0, "history", "before", "after", "--out", "history.html")
+	rmqbench(t, dir, 0, "trend", "before", "after", "--out", "trend.html")
 	if _, err := capacity.Save(reporttest.Capacity(), dir, locale.English); err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestPages(t *testing.T) {
 		hover      bool
 	}{
 		{"report", "failover/report.html", true}, {"chinese", "before/2/report.html", true}, {"comparison", "compare.html", true},
-		{"capacity", "report.html", true}, {"gate", "gate.html", false}, {"history", "history.html", true},
+		{"capacity", "report.html", true}, {"gate", "gate.html", false}, {"trend", "trend.html", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := open(t, "file://"+filepath.Join(dir, tt.file))

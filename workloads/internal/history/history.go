@@ -126,7 +126,7 @@ type Span struct {
 	// Only Waiting and Failing spans have the remaining fields.
 
 	// LastProgress and NextProgress are the path's acknowledgements or deliveries around the span.
-	// Without any, they are the first use of the path, and Never.
+	// Without any, they are a time before the first use of the path, and Never.
 	LastProgress, NextProgress time.Duration `json:",omitzero"`
 	// Failed counts the messages whose sends failed, and Delayed those that waited.
 	Failed, Delayed int64 `json:",omitzero"`
@@ -157,6 +157,8 @@ type Event struct {
 	Action  string `json:",omitzero"` // of a Fault or a GroupStep, as in the workload
 	Subject string // a node, a broker or a consumer group
 	Broker  string `json:",omitzero"` // the only broker that the event can affect, if that is known
+	// IsOffPath says that no message passes through the node: it is a name server or a controller.
+	IsOffPath bool `json:",omitzero"`
 
 	// The event began between NotBefore and From. To is Never while it lasts.
 	NotBefore, From, To time.Duration

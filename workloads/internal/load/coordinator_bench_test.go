@@ -138,16 +138,6 @@ func simulatedReport(messages int) observation.Report {
 	}
 }
 
-// marks returns those of one generator's acknowledgements in the last round.
-func (s *simulation) marks() (all []outage.Mark) {
-	for at := s.clock.Elapsed() - longRound; at < s.clock.Elapsed(); at += outage.Tick {
-		for i := range simulatedBrokers {
-			all = append(all, outage.Mark{Kind: outage.Acked, Broker: fmt.Sprint("broker-", i), At: at, First: at, Last: at})
-		}
-	}
-	return all
-}
-
 // fillJournals sends and delivers the messages of one round in the generators' journals.
 func (s *simulation) fillJournals() {
 	var brokers [simulatedBrokers]string
@@ -228,7 +218,6 @@ func BenchmarkCoordinator(b *testing.B) {
 					s.time.now = s.time.now.Add(longRound)
 					s.fillJournals()
 					r := simulatedReport(rate / int(time.Second/longRound))
-					r.Marks = s.marks()
 					s.prepareReports(b, r)
 					runtime.GC() // the generators' garbage
 					cpu += s.round(b, step == 0)

@@ -255,6 +255,7 @@ func (r *faultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 // newEvent returns the event of a fault that is about to be injected into a named node.
 func (r *faultRunner) newEvent(f faults.Fault) history.Event {
 	event := history.Event{Kind: history.Fault, Action: string(f.Action), Subject: f.Target, Broker: r.affectedBroker(f.Target)}
+	event.IsOffPath = slices.ContainsFunc(r.nodes(), func(n profiles.Node) bool { return n.Name == f.Target && isOffPath(n.Role) })
 
 	// The sends so far get an interval of their own, so that the fault excuses none of their errors.
 	r.collector.viewWithSends(func() {})

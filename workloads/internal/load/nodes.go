@@ -40,3 +40,6 @@ func (list nodeList) brokersStoppedBy(target failover.Target) []string {
 	}
 	return list.brokersOf(target.Name)
 }
+
+// isOffPath returns history.Event.IsOffPath for the role of a profiles.Node.
+func isOffPath(role string) bool { return role != profiles.RoleBroker && role != profiles.RoleProxy }

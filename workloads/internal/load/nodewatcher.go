@@ -74,6 +74,7 @@ func (w *nodeWatcher) poll(ctx context.Context) {
 				Kind:      history.NodeDown,
 				Subject:   node.Name,
 				Broker:    lastUp.broker,
+				IsOffPath: isOffPath(node.Type),
 				NotBefore: lastUp.at,
 				From:      now,
 				To:        history.Never,

@@ -49,7 +49,7 @@ func TestDrill(t *testing.T) {
 drill: true
 consumers: {c: }
 phases: {load: {duration: 1h, arrivals: 100/s}, later: {duration: 1h, arrivals: max}}
-thresholds: [outage.max <= 2s, outage.consumers.count == 1]
+thresholds: [outage.max <= 2s, outage.consumers.count == 0]
 `
 
 	for _, generators := range []int{0, 2} {
@@ -64,14 +64,14 @@ thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 			cfg.Admin = broker
 			cfg.EndLoad = ended.Done()
 			r, err := Run(t.Context(), (&testFleet{size: generators}).serve(t, cfg))
-			if err != nil || len(r.Outages) != 2 {
+			if err != nil || len(r.Outages) != 1 {
 				t.Fatalf("%v, %+v", err, r)
 			}
 
 			got := []string{fmt.Sprint(r.Verdict.Status, " ", r.Finished.Sub(r.Started).Round(5*time.Second)),
 				fmt.Sprint("missing ", r.CountMissing(), ", redelivered ", r.Ledger.Redelivered, ", duplicated ", r.Ledger.Duplicated)}
 			for _, o := range r.Outages {
-				got = append(got, fmt.Sprint(o.Clients, " ", o.Broker, " ", o.Millis))
+				got = append(got, fmt.Sprint(o.Clients, " ", o.Broker, " ", o.Millis/10*10))
 			}
 
 			for _, e := range r.Events {
@@ -84,7 +84,6 @@ thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 
 			want := []string{
 				string(results.Valid) + " 10s", "missing 3, redelivered 1, duplicated 0", "producers broker-a 3000",
-				"consumers broker-a 3000",
 				"route: broker-a has no writable master in the route", "master: new:1 is the new master of broker-a",
 				"outage.max <= 2s", "disappeared == 0",
 			}

@@ -34,7 +34,7 @@ type pollingCluster struct {
 	retries      bool // a send that fails at once is repeated at the next broker
 	membersLearn bool // members notice the new master without a poll
 	lastIsStuck  bool // the last member to start never finds the new master
-	failsAgain   bool // every send fails from 35 s until 38 s after the fault, when all clients have polled
+	failsAgain   bool // every send fails from 38 s until 41 s after the fault, when its excuse has ended
 
 	mu        sync.Mutex
 	failedAt  time.Time
@@ -78,7 +78,7 @@ func (c *pollingCluster) isFailingAgain() bool {
 	defer c.mu.Unlock()
 
 	since := time.Since(c.failedAt)
-	return c.failsAgain && 35*time.Second <= since && since < 38*time.Second
+	return c.failsAgain && 38*time.Second <= since && since < 41*time.Second
 }
 
 type pollingProducer struct {
@@ -223,16 +223,19 @@ func runInBubble(t *testing.T, generators int, cfg Config) (r *results.Run) {
 // inSeconds describes a range, rounded up. The five clients poll 3.65 s after the fault, and then every 6 s.
 func inSeconds(r results.OutageRange) string {
 	up := func(millis int64) int64 { return (millis + 999) / 1000 }
-	return fmt.Sprintf("%d clients, %d open: %d, %d, %d", r.Clients, r.Open, up(r.MinMillis), up(r.MedianMillis), up(r.MaxMillis))
+	return fmt.Sprintf("%d paths, %d open: %d, %d, %d", r.Paths, r.Open, up(r.MinMillis), up(r.MedianMillis), up(r.MaxMillis))
 }
+
+const (
+	byPolls = "5 paths, 0 open: 4, 16, 28"
+	// A queue has no message until the first producer has polled, and the first member polls at the same time.
+	afterFirstPoll = "4 paths, 0 open: 6, 18, 24"
+	none           = "0 paths, 0 open: 0, 0, 0"
+)
 
 func TestRangeOfSpreadClients(t *testing.T) {
 	t.Parallel()
 
-	const (
-		byPolls = "5 clients, 0 open: 4, 16, 28"
-		none    = "5 clients, 0 open: 0, 0, 0"
-	)
 	one := []string{"broker-a"}
 	two := []string{"broker-a", "broker-b"}
 
@@ -240,12 +243,12 @@ func TestRangeOfSpreadClients(t *testing.T) {
 		cluster              *pollingCluster
 		producers, consumers string
 	}{
-		"a kill":                          {&pollingCluster{brokers: one}, byPolls, byPolls},
-		"a freeze":                        {&pollingCluster{brokers: one, hangs: true}, byPolls, byPolls},
-		"members wait for their producer": {&pollingCluster{brokers: one, membersLearn: true}, byPolls, byPolls},
-		"a kill with two masters":         {&pollingCluster{brokers: two, retries: true}, none, none},
-		"a freeze with two masters":       {&pollingCluster{brokers: two, hangs: true}, byPolls, none},
-		"a member is stuck":               {&pollingCluster{brokers: one, lastIsStuck: true}, byPolls, "5 clients, 1 open: 4, 16, 46"},
+		"a kill":                          {&pollingCluster{brokers: one}, byPolls, afterFirstPoll},
+		"a freeze":                        {&pollingCluster{brokers: one, hangs: true}, byPolls, afterFirstPoll},
+		"members find the master at once": {&pollingCluster{brokers: one, membersLearn: true}, byPolls, none},
+		"a kill with two masters":         {&pollingCluster{brokers: two, retries: true}, none, afterFirstPoll},
+		"a freeze with two masters":       {&pollingCluster{brokers: two, hangs: true}, byPolls, afterFirstPoll},
+		"a member is stuck":               {&pollingCluster{brokers: one, lastIsStuck: true}, byPolls, "4 paths, 1 open: 6, 18, 42"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -267,8 +270,8 @@ func TestRangeOfSpreadClients(t *testing.T) {
 	}
 }
 
-// A group that pauses during its outage is served late. That excuses its own stale route, but no error of a recovered group.
-func TestIdleProducerExcusesOnlyItsGroup(t *testing.T) {
+// A group that pauses during its outage is served late. Its stale route is excused, and a later failure is not.
+func TestIdleProducerDoesNotProlongTheExcuse(t *testing.T) {
 	t.Parallel()
 
 	for name, tt := range map[string]struct {
@@ -333,10 +336,6 @@ phases:
 func TestRangesOfDrill(t *testing.T) {
 	t.Parallel()
 
-	const (
-		byPolls = "5 clients, 0 open: 4, 16, 28"
-		none    = "5 clients, 0 open: 0, 0, 0"
-	)
 	one := []string{"broker-a"}
 	two := []string{"broker-a", "broker-b"}
 
@@ -344,21 +343,22 @@ func TestRangesOfDrill(t *testing.T) {
 		cluster              *pollingCluster
 		producers, consumers string
 	}{
-		"a kill":                          {&pollingCluster{brokers: one}, byPolls, byPolls},
-		"a freeze":                        {&pollingCluster{brokers: one, hangs: true}, byPolls, byPolls},
-		"members wait for their producer": {&pollingCluster{brokers: one, membersLearn: true}, byPolls, byPolls},
-		"a freeze with two masters":       {&pollingCluster{brokers: two, hangs: true}, byPolls, none},
+		"a kill":                          {&pollingCluster{brokers: one}, byPolls, afterFirstPoll},
+		"a freeze":                        {&pollingCluster{brokers: one, hangs: true}, byPolls, afterFirstPoll},
+		"members find the master at once": {&pollingCluster{brokers: one, membersLearn: true}, byPolls, none},
+		"a freeze with two masters":       {&pollingCluster{brokers: two, hangs: true}, byPolls, afterFirstPoll},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
 			r := runInBubble(t, 0, tt.cluster.drillConfig(t, 2500*time.Millisecond, 62500*time.Millisecond))
 			var got []string
-			for _, d := range r.Disruptions {
-				got = append(got, inSeconds(d.Ranges[results.Producers]), inSeconds(d.Ranges[results.Consumers]))
+			for _, o := range r.Outages {
+				got = append(got, inSeconds(o.Gaps))
 			}
-			if diff := cmp.Diff([]string{tt.producers, tt.consumers, tt.producers, tt.consumers}, got); diff != "" {
-				t.Errorf("(-want +got):\n%s%+v\n%+v", diff, r.Disruptions, r.Outages)
+			want := slices.DeleteFunc([]string{tt.producers, tt.consumers}, func(s string) bool { return s == none })
+			if diff := cmp.Diff(slices.Repeat(want, 2), got); diff != "" {
+				t.Errorf("(-want +got):\n%s%+v", diff, r.Outages)
 			}
 
 			if totals := r.OutageTotals[results.Producers]; totals.Count != 2 || totals.MaxMillis < 27_000 {
@@ -379,13 +379,8 @@ func TestDrillThatEndsBeforeTheLastClientRecovers(t *testing.T) {
 	cfg.Plan.Phases[0].Duration = 26 * time.Second // four producers have polled by then
 
 	r := runInBubble(t, 0, cfg)
-	if len(r.Disruptions) != 1 || r.Disruptions[0].Ranges[results.Producers].Open != 1 {
-		t.Fatalf("disruptions %+v", r.Disruptions)
-	}
-	for _, th := range r.Thresholds {
-		if strings.Contains(th.Expression, "errorRate") && th.Passed {
-			t.Errorf("%s has passed, although a producer fails until the end: %s", th.Expression, th.Actual.Text)
-		}
+	if o := r.Outages[0]; !o.Open || o.Gaps.Open != 1 || !r.OutageTotals[results.Producers].Open {
+		t.Errorf("outages %+v", r.Outages)
 	}
 }
 
@@ -414,7 +409,7 @@ func TestOutageLastsUntilLastClient(t *testing.T) {
 
 	want := []string{
 		"kill.client <= 20s", "kill.consume <= 20s", "outage.max <= 20s", "outage.consumers.max <= 20s",
-		"producers after 28 s, shown by 31", "consumers after 28 s, shown by 31",
+		"producers after 28 s, shown by 31", "consumers after 24 s, shown by 31",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

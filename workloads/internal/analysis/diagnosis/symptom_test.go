@@ -141,7 +141,9 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 		"the outage of a planned kill begins in the interval before it": {func(m *model) {
 			m.finish = func(run *results.Run, _ *results.Samples) {
 				run.Faults = []results.Fault{{Action: "kill", Broker: "b", Role: results.RoleMaster, AtMillis: 4001, ForMillis: 500}}
-				run.Outages = []results.Outage{{Clients: results.Producers, Broker: "b", AtMillis: 3990, Millis: 900, Fault: new(0)}}
+				run.Outages = []results.Outage{{
+					Clients: results.Producers, Broker: "b", AtMillis: 3990, Millis: 900, Events: []results.OutageEvent{{Fault: new(0)}},
+				}}
 			}
 		}, "", ""},
 		"a restart excuses only its own time": {func(m *model) {

@@ -1,7 +1,6 @@
 package judge_test
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -139,7 +138,7 @@ func TestLoss(t *testing.T) {
 			name: "the read-back fails",
 			happens: func(w *world) {
 				leave50(w)
-				w.ReadBackErr = errors.New("timeout")
+				w.ReadBackErr = i18n.Plain("timeout")
 			},
 			want: inconclusive,
 			says: lines{notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout"},
@@ -150,7 +149,7 @@ func TestLoss(t *testing.T) {
 			workload: twoGroups + "thresholds: [audit.lost == 0, duplicated == 0]",
 			happens: func(w *world) {
 				skip50(w)
-				w.ReadBackErr = errors.New("timeout")
+				w.ReadBackErr = i18n.Plain("timeout")
 			},
 			want: inconclusive,
 			says: lines{

@@ -1,8 +1,8 @@
 package judge_test
 
 import (
-	"errors"
 	"testing"
+	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
@@ -18,8 +18,6 @@ const (
 
 	brokerAMayBeDown = "unknown outage.unrecovered == 0: not known whether broker-a served at the end. Advice: let each fault end"
 
-	needsLongerLoad = "unknown send.errorRate <= 1%…Advice: let the load go on for longer"
-
 	twoPhases    = "phases: {calm: {duration: 5s, arrivals: 200/s}, rush: {duration: 5s, arrivals: 200/s}}\n"
 	withWarmup   = "phases: {warm-up: {duration: 5s, arrivals: 200/s}, load: {duration: 5s, arrivals: 200/s}}\n"
 	consumerOnly = "topics: {orders: }\nproducers:\nphases: {drain: {duration: 10s}}\n"
@@ -28,7 +26,13 @@ const (
 // killA plans a fault of broker-a, which rejects every send meanwhile.
 func killA(w *world, from, to int) {
 	w.fault(brokerA, from, to)
+	stopA(w, from, to)
+}
+
+// stopA lets broker-a reject every send, which is an outage.
+func stopA(w *world, from, to int) {
 	w.reject(brokerA, from, to, 100)
+	w.outage(results.Producers, brokerA, from, to)
 }
 
 func TestErrors(t *testing.T) {
@@ -90,7 +94,7 @@ func TestPlannedFaults(t *testing.T) {
 			name: "the broker recovers two seconds after its fault",
 			happens: func(w *world) {
 				killA(w, 2, 4)
-				w.reject(brokerA, 4, 6, 100)
+				stopA(w, 4, 6)
 			},
 			want: pass, says: lines{"proven send.errorRate <= 1%…not counting the errors during faults (400)"},
 		}, {
@@ -154,6 +158,7 @@ func TestPlannedFaults(t *testing.T) {
 			name: "the load ends with sends from the time of the fault that time out",
 			happens: func(w *world) {
 				w.fault(brokerA, 6, 8)
+				w.outage(results.Producers, brokerA, 6, 8)
 				w.timeOut(brokerA, 8, theEnd, 50)
 			},
 			want: pass,
@@ -161,13 +166,13 @@ func TestPlannedFaults(t *testing.T) {
 			name: "the errors of a fault begin only when it is over",
 			happens: func(w *world) {
 				w.fault(brokerA, 2, 4)
-				w.reject(brokerA, 4, 6, 100)
+				stopA(w, 4, 6)
 			},
 			want: pass,
 		}, {
-			name: "a few successes are no recovery",
+			name: "clients with a stale route fail until their next poll",
 			happens: func(w *world) {
-				w.perSecond = 10
+				w.routeInterval = seconds(2)
 				killA(w, 2, 4)
 				w.reject(brokerA, 5, 7, 100)
 			},
@@ -190,6 +195,7 @@ func TestPlannedFaults(t *testing.T) {
 			name: "the client cannot name the broker of the errors during the fault",
 			happens: func(w *world) {
 				w.fault(brokerA, 2, 4)
+				w.outage(results.Producers, brokerA, 2, 5)
 				failWithoutBroker(w, 2, 5)
 			},
 			want: pass,
@@ -206,31 +212,32 @@ func TestPlannedFaults(t *testing.T) {
 			happens: func(w *world) {
 				w.fault(brokerA, 5, theEnd)
 				w.staysDown(brokerA, 5)
+				w.outage(results.Producers, brokerA, 5, theEnd)
 			},
 			want: pass,
 		}, {
 			name: "the client keeps a stale route, but a new producer is served",
 			happens: func(w *world) {
 				killA(w, 2, 4)
-				w.reject(brokerA, 4, theEnd, 100)
+				stopA(w, 4, theEnd)
 			},
-			want: inconclusive, says: lines{needsLongerLoad, "proven outage.unrecovered == 0"},
+			want: fail, says: lines{tooManyErrors, "proven outage.unrecovered == 0"},
 		}, {
 			name: "a new producer is served by all but the broker that the plan leaves down",
 			happens: func(w *world) {
 				killA(w, 2, 4)
-				w.reject(brokerA, 4, theEnd, 100)
+				stopA(w, 4, theEnd)
 				w.fault(brokerB, 5, theEnd)
 				w.staysDown(brokerB, 5)
 			},
-			want: inconclusive, says: lines{needsLongerLoad},
+			want: fail, says: lines{tooManyErrors},
 		}, {
 			name: "errors go on after the fault, but a new producer has none",
 			happens: func(w *world) {
 				killA(w, 2, 4)
 				w.reject(brokerA, 4, theEnd, 30)
 			},
-			want: inconclusive, says: lines{needsLongerLoad},
+			want: fail, says: lines{tooManyErrors},
 		}, {
 			name: "errors go on after the fault, for a new producer too",
 			happens: func(w *world) {
@@ -247,6 +254,22 @@ func TestPlannedFaults(t *testing.T) {
 				w.probe = nil
 			},
 			want: fail, says: lines{tooManyErrors, brokerAUnseen},
+		}, {
+			name: "a slave takes over, and a third of the sends fail until the old master is back",
+			happens: func(w *world) {
+				w.fault(brokerA, 1, 9)
+				stopA(w, 1, 2)
+				w.reject(brokerA, 2, 9, 33)
+			},
+			want: fail, says: lines{tooManyErrors},
+		}, {
+			name: "a third of the sends fail while the disk is slow",
+			happens: func(w *world) {
+				w.action = "slowDisk"
+				w.fault(brokerA, 1, 9)
+				w.reject(brokerA, 1, 9, 33)
+			},
+			want: pass,
 		}, {
 			name: "the fault could not be injected",
 			happens: func(w *world) {
@@ -270,6 +293,12 @@ func TestPlannedFaults(t *testing.T) {
 func failWithoutBroker(w *world, from, to int) {
 	w.brokers = []string{brokerA, brokerB, noBroker}
 	w.change(noBroker, from, to, func(b *batch) { b.SendCount = history.SendCount{All: 50, Failed: 50} })
+}
+
+func nodeDown(from int, to time.Duration) []history.Event {
+	return []history.Event{
+		{Kind: history.NodeDown, Subject: "broker-a-2", Broker: brokerA, NotBefore: seconds(from), From: seconds(from), To: to},
+	}
 }
 
 func TestDrills(t *testing.T) {
@@ -302,6 +331,24 @@ func TestDrills(t *testing.T) {
 			happens: func(w *world) {
 				w.outage(results.Producers, brokerA, 2, 4)
 				w.reject(brokerA, 7, 8, 50)
+			},
+			want: fail, says: lines{tooManyErrors},
+		}, {
+			name: "a slave is killed, and stays down", workload: "drill: true",
+			happens: func(w *world) { w.events = nodeDown(2, history.Never) },
+			want:    fail, says: lines{"broker-a-2 did not serve at the end"},
+		}, {
+			name: "the name servers notice a frozen master late", workload: "drill: true",
+			happens: func(w *world) {
+				stopA(w, 1, 7)
+				w.events = nodeDown(5, seconds(6))
+			},
+			want: pass,
+		}, {
+			name: "the client never finds a master that is back", workload: "drill: true",
+			happens: func(w *world) {
+				stopA(w, 1, theEnd)
+				w.events = nodeDown(1, seconds(3))
 			},
 			want: fail, says: lines{tooManyErrors},
 		}, {
@@ -567,7 +614,7 @@ func TestServingAtTheEnd(t *testing.T) {
 			name: "consumers wait until the end, and a new reader fails too",
 			happens: func(w *world) {
 				w.outage(results.Consumers, brokerA, 5, theEnd)
-				w.ReadBackErr = errors.New("timeout")
+				w.ReadBackErr = i18n.Plain("timeout")
 			},
 			want: fail, says: lines{brokerAIsDown, "the check for missing messages failed: timeout"},
 		}, {
@@ -577,7 +624,7 @@ func TestServingAtTheEnd(t *testing.T) {
 				w.outage(results.Consumers, brokerA, 5, theEnd)
 				w.outage(results.Consumers, brokerB, 2, 3)
 				w.outage(results.Producers, brokerB, 2, theEnd)
-				w.ReadBackErr = errors.New("timeout")
+				w.ReadBackErr = i18n.Plain("timeout")
 			},
 			want: pass, says: lines{"the check for missing messages failed"},
 		}, {

@@ -137,49 +137,61 @@ type excuse struct {
 // listExcuses applies definition 4: errors are excused from a fault until its broker first acknowledges
 // again, plus the client's route interval and send timeout.
 func (r *review) listExcuses() (all []excuse) {
-	grace := r.judge.setup.RouteInterval + r.judge.setup.SendTimeout
-	for _, event := range r.judge.events {
-		if event.Kind == history.Fault || (r.Plan.Drill && event.Kind != history.GroupStep) {
-			all = append(all, excuse{broker: event.Broker, from: event.NotBefore, to: r.firstAckAfter(event) + grace})
-		}
-	}
+	expected := slices.DeleteFunc(slices.Clone(r.judge.events), func(e history.Event) bool {
+		return e.Kind == history.GroupStep || (e.Kind != history.Fault && !r.Plan.Drill)
+	})
 
 	// A frozen node stays in the route, and a proxy hides the nodes. So a drill also takes a broker to be
 	// down while it acknowledges nothing.
-	if r.Plan.Drill {
-		for place := range r.Run.OutagePlaces(results.Producers) {
-			all = append(all, excuse{broker: place.Broker, from: fromMillis(place.FromMillis), to: servedAgain(place) + grace})
+	for place := range r.Run.OutagePlaces(results.Producers) {
+		if r.Plan.Drill && !slices.ContainsFunc(expected, func(e history.Event) bool { return overlaps(e, place) }) {
+			from := fromMillis(place.FromMillis)
+			expected = append(expected, history.Event{Broker: place.Broker, NotBefore: from, From: from, To: servedAgain(place)})
 		}
+	}
+
+	for _, fault := range expected {
+		e := r.untilFirstAck(fault)
+		e.to += r.judge.setup.RouteInterval + r.judge.setup.SendTimeout
+		all = append(all, e)
 	}
 	return all
 }
 
-// firstAckAfter returns when the broker of a fault acknowledged again. That is the end of the last outage
-// that began during the fault, because a node may take a while to stop.
-func (r *review) firstAckAfter(fault history.Event) time.Duration {
+// untilFirstAck returns the time from a fault until its broker acknowledged again.
+func (r *review) untilFirstAck(fault history.Event) excuse {
+	e := excuse{broker: fault.Broker, from: fault.NotBefore, to: fault.From}
+
 	// Acknowledgements show no recovery if the node is only degraded, or if they do not name its broker.
 	stopsNode := fault.Kind == history.NodeDown || faults.Action(fault.Action).Kind() == faults.Process
-	sends := r.judge.sends[fault.Broker]
-	ack := fault.From
-	if !stopsNode || sends == nil || sends.lastAck == 0 {
-		ack = fault.To
+	if sends := r.judge.sends[fault.Broker]; !stopsNode || sends == nil || sends.lastAck == 0 {
+		e.to = fault.To
 	}
 
+	// A node may take a while to stop, so the last outage during the fault counts.
 	for place := range r.Run.OutagePlaces(results.Producers) {
-		isDuringFault := fromMillis(place.ToMillis) > fault.NotBefore && fromMillis(place.FromMillis) <= fault.To
-		if isDuringFault && mayBeSame(place.Broker, fault.Broker) {
-			ack = max(ack, servedAgain(place))
+		if !overlaps(fault, place) {
+			continue
 		}
-	}
 
-	// A probe is a client too. It shows that the broker is back, although no producer has found it.
-	for _, f := range r.Run.Faults {
-		isSame := f.Node == fault.Subject && f.AtMillis == fault.From.Milliseconds()
-		if served := f.Step(results.StepServed); isSame && served != nil && stopsNode && fault.Broker != "" {
-			ack = min(ack, max(fault.To, fault.From+time.Duration(served.AfterMicros)*time.Microsecond))
+		// A client that never finds a node which is back must not have an excuse for ever.
+		served := servedAgain(place)
+		if place.ServedMillis == 0 {
+			served = min(served, fault.To)
+		}
+		e.to = max(e.to, served)
+
+		// The name servers notice a node that went down later than its clients do.
+		if fault.Kind != history.Fault {
+			e.from = min(e.from, fromMillis(place.FromMillis))
 		}
 	}
-	return ack
+	return e
+}
+
+func overlaps(fault history.Event, place results.OutagePlace) bool {
+	isDuring := fromMillis(place.ToMillis) > fault.NotBefore && fromMillis(place.FromMillis) <= fault.To
+	return isDuring && mayBeSame(place.Broker, fault.Broker)
 }
 
 // servedAgain returns when a broker first acknowledged after an outage, or else when it was last tried.

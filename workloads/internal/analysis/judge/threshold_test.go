@@ -237,7 +237,7 @@ func TestBlame(t *testing.T) {
 			workload: withKill + "thresholds: [kill.consume <= 5s, outage.consumers.max <= 5s]",
 			happens: func(w *world) {
 				kill(map[string]int64{"read": 2000, "consume": 30_000})(w)
-				addOutage(w, results.Outage{Clients: results.Consumers, Millis: 30_000, Fault: new(0)})
+				addOutage(w, results.Outage{Clients: results.Consumers, Millis: 30_000, Events: ofFirstFault})
 				addOutage(w, results.Outage{Clients: results.Consumers, Millis: 1000})
 				addOutage(w, results.Outage{Clients: results.Producers, Millis: 9000})
 			},
@@ -246,21 +246,21 @@ func TestBlame(t *testing.T) {
 			name: "a new producer waits as long as the workload's producers", workload: withKill + limitsOutages,
 			happens: func(w *world) {
 				kill(map[string]int64{"server": 8000})(w)
-				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Fault: new(0)})
+				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Events: ofFirstFault})
 			},
 			want: fail, says: lines{outageIsTooLong},
 		}, {
 			name: "no new producer has watched the fault", workload: withKill + limitsOutages,
 			happens: func(w *world) {
 				kill(map[string]int64{})(w)
-				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Fault: new(0)})
+				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Events: ofFirstFault})
 			},
 			want: fail, says: lines{outageIsTooLong},
 		}, {
 			name: "an outage without a fault does not end", workload: withKill + limitsOutages,
 			happens: func(w *world) {
 				kill(map[string]int64{"server": 2000})(w)
-				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Fault: new(0)})
+				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Events: ofFirstFault})
 				addOutage(w, results.Outage{Clients: results.Producers, Millis: 1000, Open: true})
 			},
 			want: fail, says: lines{outageIsTooLong},
@@ -330,3 +330,5 @@ func TestBlame(t *testing.T) {
 		},
 	})
 }
+
+var ofFirstFault = []results.OutageEvent{{Fault: new(0)}}

@@ -56,6 +56,10 @@ type world struct {
 	probe    map[string]history.SendCount    // what a new producer would see; nil if the run may not send one
 	interim  func(second int) results.Ledger // the ledger while the run is in progress
 
+	action        string // of the faults; default kill
+	routeInterval time.Duration
+	events        []history.Event // other than the faults
+
 	sent  []batch
 	soFar []results.Threshold // as displayed in the last second
 }
@@ -157,10 +161,30 @@ func (w *world) staysDown(broker string, from int) {
 
 // outage records an outage that the clients have observed.
 func (w *world) outage(clients, broker string, from, to int) {
+	place := results.OutagePlace{Broker: broker, FromMillis: 1000 * int64(from), ToMillis: 1000*int64(to) - 500, Open: to == theEnd}
+	if !place.Open {
+		place.ServedMillis = place.ToMillis
+	}
+
 	w.Run.Outages = append(w.Run.Outages, results.Outage{
-		Clients: clients, Broker: broker, AtMillis: 1000 * int64(from), Millis: 1000*int64(to-from) - 500,
-		Unrecovered: to == theEnd,
+		Clients: clients, Broker: broker, AtMillis: place.FromMillis, Millis: place.ToMillis - place.FromMillis,
+		Places: []results.OutagePlace{place},
 	})
+}
+
+func (w *world) playFaults(second int) {
+	for _, f := range w.faults {
+		event := history.Event{
+			Kind: history.Fault, Action: cmp.Or(w.action, "kill"), Subject: f.broker, Broker: strings.TrimPrefix(f.broker, noBroker),
+			NotBefore: seconds(f.from), From: seconds(f.from), To: history.Never,
+		}
+		if second == f.to {
+			event.To = seconds(second)
+		}
+		if second == f.from || second == f.to {
+			w.Judge.Add(&history.Entry{Event: &event})
+		}
+	}
 }
 
 func (w *world) group(name string) *results.GroupLedger {
@@ -170,9 +194,8 @@ func (w *world) group(name string) *results.GroupLedger {
 
 // run plays the run second by second, and calls the judge as the engine does.
 func (w *world) run() {
-	w.Judge = judge.New(w.Plan, w.abortAfter)
+	w.Judge = judge.New(&history.Setup{Plan: w.Plan, AbortAfter: w.abortAfter, SendTimeout: time.Second, RouteInterval: w.routeInterval})
 	second := 0
-	endFault := map[span]func(){}
 	for i := range w.Plan.Phases {
 		phase := &w.Plan.Phases[i]
 		from := second
@@ -182,15 +205,7 @@ func (w *world) run() {
 		}
 
 		for ; seconds(second-from) < length && w.Abort.Reason.IsZero(); second++ {
-			for _, f := range w.faults {
-				switch second {
-				case f.from:
-					endFault[f] = w.Judge.BeginFault(f.broker)
-				case f.to:
-					endFault[f]()
-				}
-			}
-
+			w.playFaults(second)
 			w.playSecond(phase, second)
 		}
 
@@ -199,9 +214,12 @@ func (w *world) run() {
 		}
 	}
 	w.Stopped = seconds(second)
+	for _, event := range w.events {
+		w.Judge.Add(&history.Entry{Event: &event})
+	}
 
 	w.recordDeliveries()
-	lateness := results.LatencyOf(w.histogram(results.LogLateness, func(b *batch) bool { return !b.Phase.Warmup }))
+	lateness := results.LatencyOf(w.histogram(results.LogLateness, func(b *batch) bool { return b.Phase != "warm-up" }))
 	w.Generators[0].Lateness = lateness
 	w.Run.Generator.Lateness = lateness
 
@@ -215,14 +233,14 @@ func (w *world) playSecond(phase *workloads.Phase, second int) {
 	interval := history.Interval{From: seconds(second), To: seconds(second + 1)}
 	for _, arrivals := range phase.Arrivals {
 		for _, broker := range w.brokers {
-			b := w.send(history.Sends{Phase: phase, Group: arrivals.Producer, Broker: broker}, second)
+			b := w.send(history.Sends{Phase: phase.Name, Group: arrivals.Producer, Broker: broker}, second)
 			if b.All > 0 {
 				w.sent = append(w.sent, b)
 				interval.Sends = append(interval.Sends, b.Sends)
 			}
 		}
 	}
-	w.Judge.AddInterval(interval)
+	w.Judge.Add(&history.Entry{Sends: &interval})
 
 	// openWindow returns the messages since the end of a threshold's last window.
 	openWindow := func(i int) *history.Window {
@@ -238,7 +256,7 @@ func (w *world) playSecond(phase *workloads.Phase, second int) {
 			continue
 		}
 		if window := w.window(t, second+1-length, second+1); window != nil {
-			w.Judge.AddWindow(i, window)
+			w.Judge.Add(&history.Entry{Window: w.Judge.MeasureWindow(i, window)})
 		}
 	}
 	if w.interim != nil && w.Judge.NeedsLedger() {
@@ -326,17 +344,17 @@ func (w *world) recordPhase(planned *workloads.Phase, from, to int) {
 	}
 	for _, arrivals := range planned.Arrivals {
 		if len(w.Plan.Producers) > 1 {
-			o := w.sumSends(func(b *batch) bool { return b.Phase == planned && b.Group == arrivals.Producer })
+			o := w.sumSends(func(b *batch) bool { return b.Phase == planned.Name && b.Group == arrivals.Producer })
 			o.Group = arrivals.Producer
 			p.Operations = append(p.Operations, o)
 		}
 	}
 	for _, broker := range w.brokers {
-		o := w.sumSends(func(b *batch) bool { return b.Phase == planned && b.Broker == broker })
+		o := w.sumSends(func(b *batch) bool { return b.Phase == planned.Name && b.Broker == broker })
 		o.Broker = broker
 		p.Brokers = append(p.Brokers, o)
 	}
-	total := w.sumSends(func(b *batch) bool { return b.Phase == planned })
+	total := w.sumSends(func(b *batch) bool { return b.Phase == planned.Name })
 	if total.Planned > 0 {
 		p.Operations = append(p.Operations, total)
 	}
@@ -371,7 +389,7 @@ func (w *world) recordDeliveries() {
 
 	for i := range w.Run.Phases {
 		p := &w.Run.Phases[i]
-		acked := w.sumSends(func(b *batch) bool { return b.Phase.Name == p.Name }).Count
+		acked := w.sumSends(func(b *batch) bool { return b.Phase == p.Name }).Count
 		var allDue, allMissing int64
 		for _, g := range l.Groups {
 			due, missing := acked, int64(0)
@@ -417,7 +435,7 @@ func (w *world) samples(log, _, broker string, keep func(phase string) bool) *hd
 	if broker != "" && log == results.LogLateness {
 		return nil
 	}
-	return w.histogram(log, func(b *batch) bool { return keep(b.Phase.Name) && cmp.Or(broker, b.Broker) == b.Broker })
+	return w.histogram(log, func(b *batch) bool { return keep(b.Phase) && cmp.Or(broker, b.Broker) == b.Broker })
 }
 
 // histogram returns a histogram that is no larger than necessary, because the tests run once for each mutant.

@@ -96,7 +96,7 @@ func (f *Finder) relateToFaults(g gap) (followsFault, isAtFault bool) {
 
 	for i := range f.events {
 		event := &f.events[i]
-		if !silence.overlaps(period{event.NotBefore, event.From}) || event.Kind == history.GroupStep {
+		if !silence.overlaps(period{event.NotBefore, event.From}) || event.Kind == history.GroupStep || event.IsOffPath {
 			continue
 		}
 

@@ -14,6 +14,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/analysis/outage"
 )
 
 const ms = time.Millisecond
@@ -130,42 +131,15 @@ func (p *scenario) decompose(action string) results.Fault {
 	if resumed := min(p.learned, p.back, p.end); resumed > p.dead {
 		o := results.Outage{
 			Clients: results.Producers, AtMillis: p.dead.Milliseconds(), Millis: (resumed + step - p.dead).Milliseconds(),
-			ResumedMillis: resumed.Milliseconds(), Open: resumed == p.end,
+			ResumedMillis: resumed.Milliseconds(), Open: resumed == p.end, Events: []results.OutageEvent{{What: action}},
 		}
 		run.Outages = append(run.Outages, o)
 		o.Clients = results.Consumers
 		run.Outages = append(run.Outages, o)
 	}
 
-	Attribute(run, nil)
+	outage.Attribute(run)
 	return run.Faults[0]
-}
-
-func TestOutageBelongsToTheFaultThatBeganIt(t *testing.T) {
-	t.Parallel()
-	kill := func(broker string, at int64) results.Fault {
-		return results.Fault{
-			Action: "kill", Broker: broker, Role: "master", AtMillis: at, ForMillis: 1000, Gap: map[string]int64{},
-		}
-	}
-	run := &results.Run{
-		Faults: []results.Fault{kill("a", 1000), kill("b", 2000), kill("a", 4000)},
-		Outages: []results.Outage{
-			{Clients: results.Producers, Broker: "a", AtMillis: 990, Millis: 9000, Open: true},
-			{Clients: results.Producers, Broker: "b", AtMillis: 2000, Millis: 70},
-			{Clients: results.Consumers, Broker: "a", AtMillis: 2500, Millis: 3000},
-			{Clients: results.Consumers, Broker: "b", AtMillis: 20_000, Millis: 5000},
-		},
-		OutageTotals: map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}},
-	}
-
-	Attribute(run, nil)
-	want := []map[string]int64{{"client": 9000, "consume": 3000}, {"client": 70, "consume": 0}, {"client": 0, "consume": 0}}
-	for i, f := range run.Faults {
-		if diff := cmp.Diff(want[i], f.Gap); diff != "" || (f.Open != nil) != (i == 0) || (f.Notes != nil) != (i == 2) {
-			t.Errorf("fault %d: open %v, notes %q, gap (-want +got):\n%s", i, f.Open, f.Notes, diff)
-		}
-	}
 }
 
 // The gaps of scenarios with known timing must come out exactly: at the first probe or send that could see
@@ -335,29 +309,5 @@ func TestFrozenBrokerKeepsReadersWaiting(t *testing.T) {
 		if gap, _ := s.newConsumers.mainGap(3*time.Second, never); gap.length() < thaw {
 			t.Errorf("the read comes first: %t: a new consumer waits %s, want %s", readComesFirst, gap.length(), thaw)
 		}
-	}
-}
-
-// While few clients are served, a broker may seem to fail again and again. That is one outage, until the last client is served.
-func TestLastClientProlongsTheOutage(t *testing.T) {
-	t.Parallel()
-
-	at := func(from, to int64) results.Outage {
-		return results.Outage{Clients: results.Producers, Broker: "a", AtMillis: from, Millis: to - from}
-	}
-	run := &results.Run{
-		Phases:       []results.Phase{{}},
-		Faults:       []results.Fault{{Action: "kill", AtMillis: 1000, Gap: map[string]int64{}}},
-		Outages:      []results.Outage{at(1000, 1200), at(1500, 2500), at(20_000, 20_100), at(50_000, 52_000)},
-		OutageTotals: map[string]results.OutageTotals{results.Producers: {Count: 4, MaxMillis: 2000, TotalMillis: 3300}},
-	}
-
-	r := outage.Range{FaultMillis: 1000, Longest: at(1000, 31_000)}
-	r.OutageRange = results.OutageRange{Clients: 2, MinMillis: 200, MedianMillis: 30_000, MaxMillis: 30_000}
-	Attribute(run, []outage.Range{r})
-
-	want := results.OutageTotals{Count: 2, MaxMillis: 30_000, TotalMillis: 32_000}
-	if got := run.OutageTotals[results.Producers]; got != want || len(run.Outages) != 2 || run.Outages[0].Millis != 30_000 {
-		t.Errorf("totals %+v, outages %+v", got, run.Outages)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/analysis/outage"
 )
 
 // brokenCluster is a driver.Prober for a master and a slave, or two proxies, of which oldMaster is down for ten seconds.
@@ -100,8 +101,11 @@ func TestSlaveEndsTheReadGap(t *testing.T) {
 				cluster := &brokenCluster{slaveServes: c.slaveServes, isActing: c.isActing}
 				run := cluster.probe(t, Target{Broker: "a", Master: oldMaster, Replicas: []string{oldMaster, newMaster}}, c.needsMaster)
 				run.Profile.Durability = &results.Durability{Level: c.durability}
-				run.Outages = []results.Outage{{Clients: results.Consumers, Millis: c.outageMillis}}
-				Attribute(run, nil)
+				run.Outages = []results.Outage{
+					{Clients: results.Consumers, Millis: c.outageMillis, Events: []results.OutageEvent{{What: "kill"}}},
+				}
+				run.OutageTotals = map[string]results.OutageTotals{results.Consumers: {}}
+				outage.Attribute(run)
 
 				f := &run.Faults[0]
 				readableAt := f.Step(results.StepReadable).AfterMicros / 1000

@@ -417,11 +417,10 @@ var defects = []defect{
 		name:   "outage-needs-fault",
 		effect: "outages are reported only in runs with an injected fault",
 		mutation: mutation.Mutation{
-			Package: inAccounting,
-			Func:    "Aggregator.FinishOutages",
-			Old:     "return $all, $totals",
-			New:     "if ACTIVE && len($a.plan.Faults()) == 0 { $all = nil }; §",
-			Context: []string{"$a *Aggregator"},
+			Package: inOutage,
+			Func:    "Finder.appendGaps",
+			Old:     "$f.isScattered($span)",
+			New:     "(§ || ACTIVE)",
 		},
 	},
 	{
@@ -430,8 +429,8 @@ var defects = []defect{
 		mutation: mutation.Mutation{
 			Package: inPaths,
 			Func:    "Producer.pathOf",
-			Old:     "$path.beginSilence($firstUse)",
-			New:     "if ACTIVE { $firstUse += 5 * time.Second }; §",
+			Old:     "$path.beginSilence(max(0, $firstUse-$p.keepFor))",
+			New:     "if ACTIVE { $firstUse += $p.keepFor + 5*time.Second }; §",
 		},
 	},
 	{
@@ -440,8 +439,8 @@ var defects = []defect{
 		mutation: mutation.Mutation{
 			Package: inPaths,
 			Func:    "sendPath.addWork",
-			Old:     "$s.From = min($s.From, $from)",
-			New:     "if ACTIVE { $from = max($from, min(ended, $s.NextProgress)) }; §",
+			Old:     "$wait := $to - $from",
+			New:     "§; if ACTIVE { $from = $to }",
 		},
 	},
 	{
@@ -459,18 +458,18 @@ var defects = []defect{
 		effect: "a paused group has an outage",
 		mutation: mutation.Mutation{
 			Package: inAccounting,
-			Func:    "Aggregator.sampleDemand",
-			Old:     "$readySince > $detector.Observed",
+			Func:    "Aggregator.recordAway",
+			Old:     "$a.ConsumingSince($group, $now) > $now",
 			New:     "§ && !ACTIVE",
 		},
 	},
 	{
 		name:   "withheld-unnoticed",
-		effect: "consumers have an outage only together with producers",
+		effect: "consumers never have an outage",
 		mutation: mutation.Mutation{
 			Package: inLedger,
 			Func:    "Ledger.recordAck",
-			Old:     "$v.sampleAck($seq, $at.Broker, $e.dueStep)",
+			Old:     "$l.followAck($v, $seq, $at, $e.dueStep)",
 			New:     "if !ACTIVE { § }",
 		},
 	},

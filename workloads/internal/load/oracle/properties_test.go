@@ -327,7 +327,7 @@ func (p *properties) unexcusedErrors() string {
 	fault, _ := p.plannedFault()
 	var excused span
 	if len(p.faults) > 0 {
-		excused = span{p.faults[0].from, p.evidentRecovery(fault.broker)}
+		excused = span{p.faults[0].from, max(p.evidentRecovery(fault.broker), p.timeoutAfterFirstAck(fault.broker))}
 	}
 
 	n := count(p.messages, func(m *message) bool {
@@ -339,6 +339,18 @@ func (p *properties) unexcusedErrors() string {
 		return ""
 	}
 	return fmt.Sprintf("sends failed without an excuse: %d of %d", n, len(p.messages))
+}
+
+// timeoutAfterFirstAck returns when a send timeout has passed since a broker's first acknowledgement after the planned
+// fault, or never. The documentation tells users that errors are excused until then.
+func (p *properties) timeoutAfterFirstAck(broker string) time.Duration {
+	slowest := slices.MaxFunc(p.producers, func(a, b *producerGroup) int { return int(a.timeout - b.timeout) })
+	for _, m := range p.messages {
+		if m.broker == broker && m.called >= p.faults[0].to && m.outcome == "acked" {
+			return m.done + slowest.timeout
+		}
+	}
+	return never
 }
 
 // evidentRecovery returns when anyone would say that a broker has recovered from the planned fault, or never. By then it has

@@ -38,7 +38,8 @@ func (r *reference) checkConsumerOnly() {
 	}
 	r.checkConsumerOnlyLedger(firsts)
 	r.checkGenerators()
-	r.checkOutageTotals("consumers", r.target.admin != "none", sec)
+	seesWork := some(r.consumers, func(c *consumerGroup) bool { return c.filter == "" }) // a filter may exclude all that is unread
+	r.checkOutageTotals("consumers", seesWork && r.target.admin != "none", sec)
 
 	received := threshold{op: "receive", metric: "count", cmp: ">"}
 	n := r.run.element("thresholds", received)

@@ -89,7 +89,9 @@ func (p *Producer) pathOf(broker string, firstUse time.Duration) *sendPath {
 
 	name := history.Path{Client: p.number, Broker: strings.Clone(broker)} // the name may alias a frame
 	path := &sendPath{served: history.Span{State: history.Served, Path: name, From: firstUse}}
-	path.beginSilence(firstUse)
+
+	// An earlier send may still be waiting.
+	path.beginSilence(max(0, firstUse-p.keepFor))
 	p.paths = append(p.paths, path)
 	return path
 }
