@@ -58,14 +58,9 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	return verdict
 }
 
-// describeFailures names the refuted checks of a run, and whose fault each is.
+// describeFailures names the refuted checks of a run.
 func describeFailures(l locale.Language, run *results.Run) string {
-	blame := func(t results.Threshold) string { return present.Blame(l, t) }
-	var sentences []string
-	for _, same := range present.Group(present.BySeverity(run.MissedThresholds()), blame) {
-		sentences = append(sentences, l.Sprintf("%s failed (%s).", listThresholds(l, same), blame(same[0])))
-	}
-
+	sentences := []string{l.Sprintf("%s failed.", listThresholds(l, present.BySeverity(run.MissedThresholds())))}
 	if run.AbortedByThreshold() {
 		sentences = append(sentences, l.Sprintf("The run was stopped early: these results cover what was measured until then."))
 	}

@@ -22,9 +22,9 @@ func TestFirstLine(t *testing.T) {
 				Expression: "lost == 0", Actual: i18n.Plain("not known"), Open: true, Advice: i18n.Plain("lengthen the drain"),
 			}
 		},
-		"FAIL  lost == 0 failed (the client's fault). rush.send.p99 <= 50ms failed (the cluster's fault).": func(r *results.Run) {
+		"FAIL  lost == 0 and rush.send.p99 <= 50ms failed.": func(r *results.Run) {
 			r.Thresholds[0].Passed = false
-			r.Thresholds[1] = results.Threshold{Expression: "lost == 0", Actual: i18n.Plain("3"), Blame: results.PartyClient}
+			r.Thresholds[1] = results.Threshold{Expression: "lost == 0", Actual: i18n.Plain("3")}
 		},
 		"INVALID  The measurement itself failed": func(r *results.Run) { r.Verdict.Status = results.Invalid },
 		"INCOMPLETE  The run did not finish":     func(r *results.Run) { r.Verdict.Status = results.Incomplete },

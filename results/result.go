@@ -51,20 +51,6 @@ const (
 	Unknown State = "unknown"
 )
 
-// Party is whose fault a failure is.
-type Party string
-
-// The parties.
-const (
-	PartyTarget    Party = "target"    // the cluster, and the network to it
-	PartyClient    Party = "client"    // the client library, or the application that the workload simulates
-	PartyGenerator Party = "generator" // rmqbench and its machine
-
-	PartyApplication Party = "application" // a real application, whose group the run watches or whose results it matches
-	// PartyNeighbor is a watched application that gets no message of the run. The run cannot tell whether it is the cause.
-	PartyNeighbor Party = "neighbor"
-)
-
 // Result names the worst of what the judge has recorded in the run's thresholds and status. It has no rule of its own.
 func (r *Run) Result() Result {
 	switch {
@@ -89,7 +75,7 @@ func (r *Run) AbortedByThreshold() bool {
 // MissedThresholds returns the refuted thresholds, except those that only the generator is to blame for.
 func (r *Run) MissedThresholds() []Threshold {
 	return slices.DeleteFunc(slices.Clone(r.Thresholds), func(t Threshold) bool {
-		return t.State() != Refuted || t.Blame == PartyGenerator
+		return t.State() != Refuted || t.ByGenerator
 	})
 }
 

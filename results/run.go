@@ -212,8 +212,8 @@ type Threshold struct {
 	// Passed means that the threshold is proven, and Open that it is unknown. With neither, the threshold is refuted.
 	Passed bool `json:"passed"`
 	Open   bool `json:"open,omitempty"`
-	// Blame says whose fault a refuted threshold is: target, client, application or generator.
-	Blame Party `json:"blame,omitempty"`
+	// ByGenerator says that the threshold was missed only because the generator disturbed the run.
+	ByGenerator bool `json:"byGenerator,omitempty"`
 	// Operation and Phase say what a refuted threshold on an operation limits. Phase is empty for the whole run.
 	Operation string `json:"operation,omitempty"`
 	Phase     string `json:"phase,omitempty"`

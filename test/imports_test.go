@@ -53,7 +53,7 @@ var importRules = []struct{ from, to string }{
 
 	// The analysis knows only the plan, the history and the record. The judge uses the names of requests from package driver.
 	{"~/analysis/judge", "workloads ~/arrival ~/history workloads/driver workloads/sysmon/interference profiles/faults results"},
-	{"~/analysis/...", "workloads ~/analysis/... ~/history results"},
+	{"~/analysis/...", "workloads ~/analysis/... ~/history results results/stats"},
 
 	// The engine knows no protocol: it reaches a cluster through a driver.
 	{"~/history", "workloads workloads/driver workloads/sysmon/interference results"},
@@ -64,8 +64,8 @@ var importRules = []struct{ from, to string }{
 	{"~/resources", "workloads workloads/driver"},
 	{"~~/generator", enginePackages + observationPackages + "~~/clock ~~/failover ~/arrival ~/rpc workloads/sysmon"},
 	{"~~/accounting", observationPackages + "~~/lag ~~/search workloads workloads/driver results"},
-	{"~~/lag", "workloads/driver results results/stats"},
-	{"~~/search", "workloads results"},
+	{"~~/lag", "~/history workloads/driver results"},
+	{"~~/search", "~/history workloads results"},
 	{"~~/provision", "~~/layout ~/resources workloads workloads/driver results"},
 	{"~~/readback", enginePackages + "~~/layout ~/ledger profiles/faults"},
 	{"~~/probe", enginePackages + "~~/clock ~~/layout ~/history"},

@@ -192,7 +192,7 @@ func TestGateInActions(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, errs.String())
 	}
 	if !strings.Contains(out.String(),
-		"::error title=Regression of w::The threshold lost == 0 failed (the cluster's fault): it was 3, "+
+		"::error title=Regression of w::The threshold lost == 0 failed: it was 3, "+
 			"and passed in 0 of 5 runs.") {
 		t.Errorf("no annotation in\n%s", out.String())
 	}

@@ -181,7 +181,7 @@ func TestVerdictError(t *testing.T) {
 	t.Parallel()
 
 	missed := []results.Threshold{{Expression: "lost == 0", Actual: i18n.Plain("1")}}
-	slow := []results.Threshold{{Expression: "rush.send.p99 <= 1ms", Actual: i18n.Plain("2ms"), Blame: results.PartyGenerator}}
+	slow := []results.Threshold{{Expression: "rush.send.p99 <= 1ms", Actual: i18n.Plain("2ms"), ByGenerator: true}}
 	open := []results.Threshold{
 		{Expression: "lost == 0", Actual: i18n.Plain("0, but 1200 had not been consumed when the run ended"), Open: true},
 	}

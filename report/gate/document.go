@@ -525,8 +525,10 @@ func describeThreshold(l locale.Language, t present.ThresholdSum) string {
 		return l.Sprintf("%s.", present.Doubt(l, t.Threshold))
 	}
 
-	s := l.Sprintf("The threshold %s failed (%s): it was %s", locale.ThresholdName(l, t.Threshold),
-		present.Blame(l, t.Threshold), l.Message(t.Actual))
+	s := l.Sprintf("The threshold %s failed: it was %s", locale.ThresholdName(l, t.Threshold), l.Message(t.Actual))
+	if t.ByGenerator {
+		s = l.Sprintf("%s, because the generator disturbed the run", s)
+	}
 	if t.Runs > 1 {
 		return l.Sprintf("%s, and passed in %s of %s runs.", s, formatCount(t.Passes), formatCount(t.Runs))
 	}

@@ -335,7 +335,7 @@ func TestAnnotations(t *testing.T) {
 		t.Errorf("%d lines, the last is %q", len(lines), lines[len(lines)-1])
 	}
 
-	want := "::error title=Regression of a%3Ab%2Cc::The threshold p0 <= 100%25?::error::x failed (the cluster's fault): it was 1."
+	want := "::error title=Regression of a%3Ab%2Cc::The threshold p0 <= 100%25?::error::x failed: it was 1."
 	if lines[0] != want {
 		t.Errorf("got  %s\nwant %s", lines[0], want)
 	}

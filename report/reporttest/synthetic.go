@@ -69,7 +69,7 @@ func Stalled() Spec {
 			"The generator was late: p99 lateness 41.2 ms, allowed 10 ms. Give it more processor time or lower the rate."})}
 		r.Thresholds[0].Passed = false
 		r.Thresholds[0].Actual = i18n.Plain("812 ms")
-		r.Thresholds[0].Blame = results.PartyGenerator
+		r.Thresholds[0].ByGenerator = true
 		r.Ledger.Lost = 2
 		r.Ledger.Duplicated = 1
 

@@ -97,8 +97,8 @@ thresholds: [noResult == 0]`)
 		t.Errorf("want %d orders, of which the service drops 1%%: %+v", orders, truth)
 	}
 
-	if missed := run.MissedThresholds(); len(missed) != 1 || missed[0].Blame != results.PartyApplication {
-		t.Errorf("the dropped orders are the application's fault: %+v", missed)
+	if missed := run.MissedThresholds(); len(missed) != 1 {
+		t.Errorf("the dropped orders must fail one threshold: %+v", missed)
 	}
 
 	for _, group := range []string{"by-key", "by-property", "by-path"} {
@@ -168,8 +168,8 @@ thresholds: [order-service.lag.max < 10]`)
 	}
 
 	record := c.record(t, "run")
-	if missed := record.Run.MissedThresholds(); len(missed) != 1 || missed[0].Blame != results.PartyApplication {
-		t.Errorf("the lag is the application's fault: %+v", missed)
+	if missed := record.Run.MissedThresholds(); len(missed) != 1 {
+		t.Errorf("the lag must fail one threshold: %+v", missed)
 	}
 
 	lag, _ := record.GroupMetric(results.MetricMaxLag, "", serviceGroup)

@@ -200,7 +200,7 @@ func isDisturbed(plan *workloads.Plan, phase, group string) bool {
 // did, or if that cannot be why a threshold was missed. A workload may slow its handlers down outside its peak, which the
 // steps of a search do not.
 func findShareConsumed(run *results.Run, missed *results.Threshold) (lowest float64) {
-	if missed.Blame != results.PartyClient && missed.Blame != results.PartyApplication {
+	if isOfSends := missed.Operation == results.OpSend || missed.Default; isOfSends || missed.ByGenerator {
 		return 0
 	}
 

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"rmqbench/internal/setting/settingtest"
-	"rmqbench/results"
 )
 
 // The real client-go leaves the queues that a new orderly member should take unconsumed, on a correct broker. The run has to
@@ -40,7 +39,7 @@ limits: {lateness: 1m}`
 	if unknown := run.UnknownThresholds(); len(unknown) != 1 || unknown[0].Advice.Code != "advice.waitingClient" {
 		t.Errorf("not proven: %+v", unknown)
 	}
-	if missed := run.MissedThresholds(); len(missed) != 1 || missed[0].Blame != results.PartyClient {
+	if missed := run.MissedThresholds(); len(missed) != 1 {
 		t.Errorf("failed: %+v", missed)
 	}
 }

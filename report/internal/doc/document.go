@@ -322,7 +322,7 @@ func (t *Table) AddThreshold(l locale.Language, th results.Threshold, isValid bo
 		t.addThresholdAs(l, l.Sprintf("✓ passed"), false, th, detail)
 	case th.State() == results.Unknown:
 		t.addThresholdAs(l, l.Sprintf("? not proven"), isValid, th, detail)
-	case th.Blame == results.PartyGenerator:
+	case th.ByGenerator:
 		t.addThresholdAs(l, l.Sprintf("? missed"), true, th, detail)
 	default:
 		t.addThresholdAs(l, l.Sprintf("✗ failed"), true, th, detail)

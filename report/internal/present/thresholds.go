@@ -92,21 +92,6 @@ func (s *ThresholdSum) add(one ThresholdSum) {
 	}
 }
 
-// Blame returns the words for whose fault a refuted threshold is.
-func Blame(l locale.Language, t results.Threshold) string {
-	switch t.Blame {
-	case results.PartyClient:
-		return l.Sprintf("the client's fault")
-	case results.PartyApplication:
-		return l.Sprintf("the application's fault")
-	case results.PartyNeighbor:
-		return l.Sprintf("in a neighboring application")
-	case results.PartyGenerator:
-		return l.Sprintf("the generator's fault")
-	}
-	return l.Sprintf("the cluster's fault")
-}
-
 // SendsOnly returns the sentence with which the PASS of a run begins if the run could not check delivery.
 func SendsOnly(l locale.Language) string {
 	return l.Sprintf("Passed for sends only: no message was consumed or read back.")

@@ -13,6 +13,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/analysis/backlog"
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/analysis/outage"
 	"rmqbench/workloads/internal/history"
@@ -42,13 +43,16 @@ type Measurement struct {
 	Stream *Stream // has read all entries before the evidence
 }
 
-// Conclude sets the outages, the faults, the thresholds and the verdict of the run. It may be called
-// again after evidence has been added.
+// Conclude sets the outages, the faults, the overloads, the thresholds and the verdict of the run. It may
+// be called again after evidence has been added.
 func (m *Measurement) Conclude() {
 	run := m.Run
 	run.Faults = cloneFaults(m.Faults)
 	m.Stream.Outages.Describe(run)
 	outage.Attribute(run)
+	for i := range run.Phases {
+		backlog.Describe(&run.Phases[i], m.Curves)
+	}
 
 	for i, o := range run.Outages {
 		if missing, wasCounted := m.MissingAfter[o.AtMillis]; wasCounted && o.Clients == results.Producers {

@@ -39,6 +39,7 @@ type Evidence struct {
 	LongestDelay time.Duration
 	Answering    bool // results of a service were still arriving when the drain ended
 
+	Curves       []GroupCurve
 	Backlogs     []Backlog // by phase of the run
 	ClientErrors []ClientError
 	// Behaviors are those of all generators. Their groups have the names of the plan, and their times are times of the run.

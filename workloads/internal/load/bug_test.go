@@ -22,7 +22,7 @@ func TestRunCleansUpAfterPanic(t *testing.T) {
 			co.collector.view(func(*accounting.Aggregator) { co.cfg.Record = nil })
 		},
 		"judge during the load": func(co *coordinator) {
-			co.collector.view(func(*accounting.Aggregator) { co.collector.judge = nil })
+			co.collector.view(func(*accounting.Aggregator) { co.collector.history.Judge = nil })
 		},
 		"round": func(co *coordinator) {
 			co.collector.view(func(*accounting.Aggregator) { co.collector.accounting = nil })

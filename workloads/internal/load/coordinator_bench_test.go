@@ -265,7 +265,7 @@ func BenchmarkMerge(b *testing.B) {
 			s.clock.Stop()
 			s.round(b, true)
 			s.collector.close()
-			measured := s.collector.finish(new(results.Run), []bool{true})
+			measured := s.collector.finish(s.plan, new(results.Run), []bool{true})
 			measured.Conclude()
 			if run := measured.Run; run.Phases[0].Operations[0].Count != int64(b.N*rate*simulatedGenerators) || run.Ledger.Lost != 0 {
 				b.Fatalf("%+v, %+v", run.Phases[0], run.Ledger)

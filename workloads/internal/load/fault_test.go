@@ -303,17 +303,6 @@ phases:
 
 		slices.SortFunc(f.Missing, func(a, b results.Missing) int { return int(a.Offset - b.Offset) })
 
-		// The fake gives each message to whichever member asks first, so only the longest wait is determined.
-		members := f.Ranges[results.Consumers]
-		f.Ranges[results.Consumers] = results.OutageRange{Clients: members.Clients, Open: members.Open, MaxMillis: members.MaxMillis}
-
-		// That wait is known to a tick if the member ended it, and to a producer's interval if the member's partner did.
-		consumed := f.Step(results.StepConsumed)
-		if consumed == nil || (consumed.UncertainMicros != 10_000 && consumed.UncertainMicros != 30_000) {
-			t.Fatalf("the step of the consumers is %+v", consumed)
-		}
-		consumed.UncertainMicros = 0
-
 		for _, p := range sink.points {
 			live = append(live, p.Events...)
 		}
@@ -327,9 +316,9 @@ phases:
 		t.Errorf("(-one process +generators):\n%s", diff)
 	}
 
-	if got.Gap[results.GapClient] < 700 || got.Gap[results.GapConsume] < 700 || got.MissingCount != 3 ||
+	if got.Gap[results.GapClient] < 700 || got.Gap[results.GapConsume] != 0 || got.MissingCount != 3 ||
 		got.Missing[0].Broker != "broker-a" ||
-		got.ForMillis != 2000 || len(got.Notes) != 3 || len(gotLive) < 4 {
+		got.ForMillis != 2000 || len(got.Notes) != 3 || len(gotLive) < 3 {
 		t.Errorf("%+v\n%+v", got, gotLive)
 	}
 }

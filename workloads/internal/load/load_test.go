@@ -504,7 +504,7 @@ func TestThresholds(t *testing.T) {
 
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if d := cmp.Diff(want, r.Thresholds,
-			cmpopts.IgnoreFields(results.Threshold{}, "Actual.Code", "Actual.Args", "Open", "Blame", "Advice"),
+			cmpopts.IgnoreFields(results.Threshold{}, "Actual.Code", "Actual.Args", "Open", "Advice"),
 			cmpopts.IgnoreFields(results.Threshold{}, "Operation", "Phase")); d != "" { // the oracle checks these
 			t.Errorf("(-want +got):\n%s", d)
 		}

@@ -7,6 +7,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/analysis/backlog"
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
@@ -67,7 +68,9 @@ func (s *steering) Evaluate(phase string, t workloads.Threshold) (result results
 			return
 		}
 
-		partial := judge.Case{Plan: s.plan, Run: &results.Run{Phases: []results.Phase{a.GroupsSoFar(s.indexOf(phase))}}}
+		sofar := a.GroupsSoFar(s.indexOf(phase))
+		backlog.Describe(&sofar, a.Curves(s.indexOf(phase)))
+		partial := judge.Case{Plan: s.plan, Run: &results.Run{Phases: []results.Phase{sofar}}}
 		result = partial.Threshold(t)
 	})
 	return result

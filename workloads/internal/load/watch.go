@@ -54,7 +54,7 @@ type observedGroup struct {
 	client         lag.Client
 	interval       time.Duration
 
-	members       int // or lag.UnknownMembers
+	members       int // or history.UnknownMembers
 	membersListed time.Time
 	readErr       error     // of the latest read
 	lastRead      time.Time // that has succeeded

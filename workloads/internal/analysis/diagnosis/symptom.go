@@ -294,12 +294,14 @@ func (p *phaseEvidence) earlyFindings() (all []candidate) {
 	return all
 }
 
-// thresholdFindings returns a finding for each operation that has missed a threshold through the target's fault, although it has
+// thresholdFindings returns a finding for each operation that has missed a threshold, although it has
 // no trouble that is worth a finding. A threshold is the user's own word for what is too slow.
 func (p *phaseEvidence) thresholdFindings(known []candidate) (all []candidate) {
 	for _, threshold := range p.run.Thresholds {
 		isOfPhase := threshold.Phase == p.Name || (threshold.Phase == "" && p.run.slowestPhase(threshold.Operation) == p)
-		if threshold.Blame != results.PartyTarget || !isOfPhase || len(known)+len(all) > 0 {
+		isOfSlowGroup := results.IsOfConsumers(threshold.Operation) && !p.run.areAllPrompt(p.EndMillis)
+		isOfBrokers := threshold.State() == results.Refuted && !threshold.ByGenerator && !isOfSlowGroup
+		if !isOfBrokers || !isOfPhase || len(known)+len(all) > 0 {
 			continue
 		}
 

@@ -174,7 +174,7 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 			m.b.flush = 5000
 			m.finish = func(run *results.Run, _ *results.Samples) {
 				run.Thresholds = []results.Threshold{
-					{Expression: "send.p99 <= 3ms", Operation: results.OpSend, Blame: results.PartyTarget},
+					{Expression: "send.p99 <= 3ms", Operation: results.OpSend},
 				}
 			}
 		}, "slowSends 0-0: disk b", "send.p99 <= 3ms"},

@@ -2,22 +2,15 @@ package judge
 
 import (
 	"cmp"
-	"math"
 	"slices"
-	"strings"
-	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
-// This file keeps what a client library does of its own accord from being charged to the target. The driver supplies the
+// This file describes what a client library has done of its own accord. The driver supplies the
 // evidence (driver.Behavior), so the judge knows no library.
-
-// catchUpSlack is the time that a consumer gets, after a wait, to work off the messages that have waited.
-const catchUpSlack = time.Second
 
 // behaviorsOf returns the behaviors that the clients have shown in a consumer group, or in all groups ("").
 func (r *review) behaviorsOf(group string) []driver.Behavior {
@@ -63,87 +56,4 @@ func (r *review) adviseOnWaitingClient(group string) i18n.Message {
 		}
 	}
 	return i18n.None
-}
-
-// isDueToBehaviors reports whether the behaviors of the clients are enough to explain that a threshold has failed with a
-// value. In a run with faults, the probes tell the client's share from the cluster's instead.
-func (r *review) isDueToBehaviors(threshold workloads.Threshold, value float64) bool {
-	if r.hadFaults() {
-		return false
-	}
-
-	effect := r.sumEffects(threshold)
-	switch {
-	case threshold.Metric == results.KindDuplicated:
-		return threshold.Holds(max(0, value-float64(effect.Repeats)))
-	case strings.HasPrefix(threshold.Metric, "outage.consumers."):
-		return r.explainsOutages(threshold)
-	case !dependsOnConsumers(threshold), effect.Wait == 0:
-		return false
-	case math.IsInf(value, 1):
-		return effect.IsWaiting
-	case threshold.Unit == "us":
-		return threshold.Holds(max(0, value-float64((effect.Wait+catchUpSlack).Microseconds())))
-	}
-
-	// A rate or a lag cannot be corrected for a wait, so the wait must have shaped it.
-	from, to := r.spanOf(threshold)
-	return effect.IsWaiting || effect.Wait >= (to-from)/2
-}
-
-// sumEffects adds up the effects in the groups and phases that a threshold covers. Waits of different kinds add up, because
-// one may follow the other in the same queue.
-func (r *review) sumEffects(threshold workloads.Threshold) (sum driver.Behavior) {
-	from, to := r.spanOf(threshold)
-	for _, b := range r.behaviorsOf("") {
-		if i := r.Plan.ConsumerIndex(b.Group); i >= 0 && !includesGroup(threshold, &r.Plan.Consumers[i]) {
-			continue
-		}
-
-		sum.Repeats += b.Repeats
-		if b.From <= to && from <= b.To {
-			sum.Wait += b.Wait
-			sum.IsWaiting = sum.IsWaiting || b.IsWaiting
-		}
-	}
-	return sum
-}
-
-// spanOf returns the time of the run that a threshold covers.
-func (r *review) spanOf(threshold workloads.Threshold) (from, to time.Duration) {
-	if phase := r.findPhase(threshold.Phase); phase != nil {
-		return fromMillis(phase.StartMillis), fromMillis(phase.EndMillis)
-	}
-	return 0, r.Stopped
-}
-
-// explainsOutages reports whether there are outages for consumers that count against a threshold, and the client has caused
-// each of them.
-func (r *review) explainsOutages(threshold workloads.Threshold) (isExplained bool) {
-	_, isOfLongest := longestOutages[threshold.Metric]
-	for _, outage := range r.Run.Outages {
-		wasShort := isOfLongest && !outage.Open && threshold.Holds(float64(outage.Millis)*1000)
-		if outage.Clients != results.Consumers || wasShort {
-			continue
-		}
-
-		if !r.coincidesWithWaits(outage) {
-			return false
-		}
-		isExplained = true
-	}
-
-	return isExplained
-}
-
-// coincidesWithWaits reports whether an outage overlaps the waits that the clients of its group have caused, and is no
-// longer than these.
-func (r *review) coincidesWithWaits(outage results.Outage) bool {
-	var explained time.Duration
-	for _, b := range r.behaviorsOf(outage.Group) {
-		if b.From < fromMillis(outage.EndMillis()) && fromMillis(outage.AtMillis) < b.To {
-			explained += b.Wait + catchUpSlack
-		}
-	}
-	return explained >= fromMillis(outage.Millis)
 }

@@ -15,7 +15,7 @@ const (
 	withDelay   = "producers: {shop: {delay: {level: 1}}}\n"
 	withRewind  = "phases: {load: {duration: 10s, arrivals: 200/s, events: [{at: 5s, rewind: {group: billing, back: 2s}}]}}\n"
 
-	isLost      = "refuted lost == 0: 50. Blame the target"
+	isLost      = "refuted lost == 0: 50. It counts"
 	notConsumed = "unknown lost == 0: 0, but 50 not accounted for. Advice: "
 	longerDrain = "give the drain phase more time"
 )
@@ -244,11 +244,11 @@ func TestOtherAnomalies(t *testing.T) {
 		{
 			name:    "a body is altered",
 			happens: func(w *world) { w.Run.Ledger.Corrupt = 1 },
-			want:    fail, says: lines{"refuted corrupt == 0: 1. Blame the target"},
+			want:    fail, says: lines{"refuted corrupt == 0: 1. It counts"},
 		}, {
 			name:    "a group receives a message that it has not subscribed to",
 			happens: func(w *world) { w.Run.Ledger.Misrouted = 1 },
-			want:    fail, says: lines{"refuted misrouted == 0: 1. Blame the target"},
+			want:    fail, says: lines{"refuted misrouted == 0: 1. It counts"},
 		}, {
 			name: "messages overtake each other in both an orderly and a concurrent group",
 			workload: "producers: {shop: {keys: {kind: uniform, count: 10}, ordered: true}}\n" +
@@ -259,17 +259,17 @@ func TestOtherAnomalies(t *testing.T) {
 				w.group("audit").OutOfOrder = 2
 			},
 			want: fail,
-			says: lines{"refuted billing.outOfOrder == 0: 1. Blame the target", "refuted audit.outOfOrder == 0: 2. Blame the client"},
+			says: lines{"refuted billing.outOfOrder == 0: 1. It counts", "refuted audit.outOfOrder == 0: 2. It counts"},
 		}, {
 			name: "messages overtake each other only in the concurrent group",
 			workload: "producers: {shop: {keys: uniform, ordered: true}}\nconsumers: {billing: {mode: orderly}, audit: }\n" +
 				"thresholds: [outOfOrder == 0]",
 			happens: func(w *world) { w.group("audit").OutOfOrder = 2 },
-			want:    fail, says: lines{"refuted outOfOrder == 0: 2. Blame the client"},
+			want:    fail, says: lines{"refuted outOfOrder == 0: 2. It counts"},
 		}, {
 			name:    "two messages have the same offset",
 			happens: func(w *world) { w.Run.Ledger.OffsetConflicts = new(int64(1)) },
-			want:    fail, says: lines{"refuted offsetConflicts == 0: 1. Blame the target", "consistency check failed"},
+			want:    fail, says: lines{"refuted offsetConflicts == 0: 1. It counts", "consistency check failed"},
 		},
 		{
 			name: "all offsets are compared", happens: compareOffsets(2000), want: pass,
@@ -285,7 +285,7 @@ func TestOtherAnomalies(t *testing.T) {
 				w.Run.Ledger.Resent = 3
 				w.group("billing").Copies = 2
 			},
-			want: fail, says: lines{"refuted resent == 0: 3. Blame the client", "refuted copies == 0: 2. Blame the client"},
+			want: fail, says: lines{"refuted resent == 0: 3. It counts", "refuted copies == 0: 2. It counts"},
 		}, {
 			name: "a rewind is replayed", workload: withRewind + "thresholds: [notReplayed == 0]",
 			happens: func(w *world) {
@@ -302,7 +302,7 @@ func TestOtherAnomalies(t *testing.T) {
 			happens: func(w *world) {
 				w.Run.Events = []results.Event{{What: "rewind", Group: "billing", Failed: true, Result: i18n.Plain("NO_PERMISSION")}}
 			},
-			want: fail, says: lines{`refuted events.failed == 0: 1; event "rewind" on billing…NO_PERMISSION. Blame the target`},
+			want: fail, says: lines{`refuted events.failed == 0: 1; event "rewind" on billing…NO_PERMISSION. It counts`},
 		}, {
 			name: "delayed messages are punctual", workload: withDelay + "thresholds: [delivery.p99 <= 1s]",
 			happens: func(w *world) { w.delayed = true },

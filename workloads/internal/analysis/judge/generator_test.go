@@ -159,21 +159,21 @@ func TestBrieflyLateGenerator(t *testing.T) {
 		}, {
 			name: "the lateness is within its limit", workload: "thresholds: [send.max <= 5ms]",
 			happens: func(w *world) { lateAt(w, 3, 8*ms) },
-			want:    fail, says: lines{"refuted send.max…Blame the target"},
+			want:    fail, says: lines{"refuted send.max…It counts"},
 		}, {
 			name: "there is no limit on lateness", workload: "thresholds: [send.max <= 5ms]",
 			happens: func(w *world) {
 				lateAt(w, 3, 8*ms)
 				w.Plan.Limits.LatenessP99 = 0
 			},
-			want: fail, says: lines{"refuted send.max…Blame the target"},
+			want: fail, says: lines{"refuted send.max…It counts"},
 		}, {
 			name: "the target misses the limit too", workload: "thresholds: [send.max <= 15ms]",
 			happens: func(w *world) {
 				lateAt(w, 3, 20*ms)
 				w.slowTarget(5, 6, 18*ms)
 			},
-			want: fail, says: lines{"refuted send.max…Blame the target"},
+			want: fail, says: lines{"refuted send.max…It counts"},
 		}, {
 			name: "the generator spoils one window", workload: "thresholds: [send.max <= 15ms per 1s]",
 			happens: func(w *world) { lateAt(w, 3, 20*ms) },
@@ -184,7 +184,7 @@ func TestBrieflyLateGenerator(t *testing.T) {
 				w.slowTarget(1, 2, 18*ms)
 				lateAt(w, 3, 20*ms)
 			},
-			want: fail, says: lines{"refuted send.max…Blame the target"},
+			want: fail, says: lines{"refuted send.max…It counts"},
 		},
 	})
 }
@@ -257,7 +257,7 @@ func TestInvalidRunHidesNoFailure(t *testing.T) {
 				pauseForGC(w)
 				w.slowTarget(0, theEnd, 50*ms)
 			},
-			want: fail, says: lines{wasPaused, "unknown send.p99 <= 40ms", "refuted send.p99 <= 10ms…Blame the target"},
+			want: fail, says: lines{wasPaused, "unknown send.p99 <= 40ms", "refuted send.p99 <= 10ms…It counts"},
 		},
 	})
 }

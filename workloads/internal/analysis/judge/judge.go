@@ -2,7 +2,7 @@
 // measured. No other package decides whether a run has passed. docs/concepts/verdicts.md has the rules.
 //
 // Each check is proven, refuted or unknown, and PASS needs all of them proven. The judge therefore needs evidence both to
-// pass a target and to blame it, and the passing of time is never evidence.
+// pass a target and to fail it, and the passing of time is never evidence.
 //
 // A Judge reads the history as a stream (progress.go), and keeps what it needs of the windows of thresholds
 // (window.go) and of the sends (senderrors.go). When the run has ended, Measurement.Conclude (verdict.go) gives
@@ -10,7 +10,8 @@
 //
 //  1. It finds out which brokers serve at the end (serving.go).
 //  2. It looks for disturbances, which make the run invalid: a late generator, or a machine that interfered (machine.go).
-//  3. It evaluates each threshold (this file, lag.go), and decides whose fault a failure is (blame.go, behaviors.go).
+//  3. It evaluates each threshold (this file, lag.go), and asks whether the generator explains a
+//     failure (disturbance.go). It names no other culprit: that is the job of the diagnosis.
 //  4. It adds the reasons and notes (notes.go). If the run is not valid, no threshold remains proven.
 package judge
 
@@ -53,7 +54,7 @@ func (c *Case) HasBroker(threshold workloads.Threshold) bool {
 	return threshold.Broker == "" || slices.Contains(c.Run.BrokerNames(threshold.Op), threshold.Broker)
 }
 
-// evaluation is the result of a threshold, before the judge has decided whose fault a failure is.
+// evaluation is the result of a threshold, before the judge has allowed for the generator.
 type evaluation struct {
 	results.Threshold
 	value        float64      // of the metric, if the threshold is proven or refuted
@@ -61,8 +62,7 @@ type evaluation struct {
 	generatorLag i18n.Message // set if the threshold has failed only because the generator was late
 }
 
-// Threshold evaluates a threshold over all the phases that it applies to. The result does not say whose fault a failure
-// is.
+// Threshold evaluates a threshold over all the phases that it applies to. It does not allow for the generator.
 func (c *Case) Threshold(threshold workloads.Threshold) results.Threshold {
 	return c.evaluateWhole(threshold).Threshold
 }

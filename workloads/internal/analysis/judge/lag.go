@@ -9,7 +9,6 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/history"
 )
 
 const (
@@ -378,91 +377,6 @@ func highestPossibleLag(threshold workloads.Threshold, group *results.GroupProgr
 		return math.Inf(1)
 	}
 	return max(passing, float64(*group.MaxLag)+group.Trend.Inflow*fromMillis(group.Offsets.UnreadMillis).Seconds())
-}
-
-// isOfNeighbor reports whether a threshold has failed for a watched group that gets no message of the run.
-func (c *Case) isOfNeighbor(threshold workloads.Threshold) bool {
-	isNamed := slices.ContainsFunc(c.Plan.Watched, func(w workloads.WatchedGroup) bool { return w.Name == threshold.Group })
-	return !c.Plan.LoadsApplication() && (isNamed || c.isDueToWatchedGroup(threshold))
-}
-
-// isDueToWatchedGroup reports whether a group of an application misses a threshold through no fault of the target. The run
-// cannot see into an application, so it takes the application to be the limit unless the target has had an outage.
-func (c *Case) isDueToWatchedGroup(threshold workloads.Threshold) bool {
-	if !isOfGroups(threshold) || len(c.Run.Outages) > 0 {
-		return false
-	}
-
-	for _, group := range c.groupsOf(threshold) {
-		if group.Watched && c.missesAlone(threshold, group) {
-			return true
-		}
-	}
-	return false
-}
-
-// isDueToGroups reports whether a group misses a threshold because of its own handlers, or only because it commits late.
-func (c *Case) isDueToGroups(threshold workloads.Threshold) bool {
-	if !isOfGroups(threshold) {
-		return false
-	}
-
-	isUncommitted := threshold.Metric == results.MetricMaxLag
-	hasMiss := false
-	for phase, group := range c.groupsOf(threshold) {
-		switch {
-		case !c.missesAlone(threshold, group):
-			continue
-		case !group.Watched && c.hasCausedBacklog(threshold, phase, group.Name):
-			return true
-		}
-
-		// A lag that the backlog does not have consists of messages that the target has delivered.
-		hasMiss = true
-		isUncommitted = isUncommitted && group.Trend != nil && threshold.Holds(float64(group.Trend.MaxBacklog))
-	}
-
-	return hasMiss && isUncommitted
-}
-
-// hasCausedBacklog reports whether one of the run's own groups fell behind because it was away, or because all the handlers that
-// could work were occupied. The highest lag of a phase may also be that of a backlog from the previous phase.
-func (c *Case) hasCausedBacklog(threshold workloads.Threshold, phase *results.Phase, name string) bool {
-	progress := phase.Group(name)
-	if threshold.Def().Scope == results.OfPhase || progress == nil {
-		return false
-	}
-
-	index := slices.IndexFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == phase.Name })
-	mayBeInherited := threshold.Metric == results.MetricMaxLag && progress.CatchUp != nil && index > 0
-	if mayBeInherited && c.hasCausedBacklog(threshold, &c.Run.Phases[index-1], name) {
-		return true
-	}
-
-	overload := progress.Overload
-	group := slices.IndexFunc(c.Plan.Consumers, func(group workloads.Consumer) bool { return group.Name == name })
-	if overload == nil || group < 0 {
-		return false
-	}
-
-	handlers := c.usableHandlers(&c.Plan.Consumers[group], overload.Members)
-	return history.AreSaturated(c.occupiedHandlers(phase, &c.Plan.Consumers[group], overload.Rate), float64(handlers))
-}
-
-// usableHandlers returns how many handlers of a group's members can work at once. A member without a queue has nothing to do, and
-// an orderly one gives each queue one handler.
-func (c *Case) usableHandlers(group *workloads.Consumer, members int) int {
-	threads := max(1, group.Threads)
-	knowsQueues := !c.Run.Profile.ClientOnly && !c.Plan.IsApplicationTopic(group.Topic)
-	if !knowsQueues || group.Mode == workloads.Pop || group.Broadcast {
-		return members * threads
-	}
-
-	queues := c.Plan.TopicOf(group.Topic).TotalQueues() * max(1, len(c.Run.BrokerNames(results.OpSend)))
-	if group.Mode == workloads.Orderly {
-		return min(queues, members*threads)
-	}
-	return min(queues, members) * threads
 }
 
 // watchNotes says what resolution the offsets of each watched group had.

@@ -71,7 +71,7 @@ func TestVerdictOnService(t *testing.T) {
 func TestLoadStopsIfNoMessageHasAValue(t *testing.T) {
 	t.Parallel()
 
-	j := judge.New(newWorld(t, throughService).Plan, 0)
+	j := judge.New(&history.Setup{Plan: newWorld(t, throughService).Plan})
 	for _, c := range []struct {
 		after   time.Duration
 		matches results.Matches
@@ -112,24 +112,5 @@ func TestStepsDoNotDiluteErrors(t *testing.T) {
 
 	if got := w.Run.Result(); got != results.ResultFail {
 		t.Errorf("5%% of the orders have failed, and the result is %s", got)
-	}
-}
-
-func TestSlowHandlersAreNotTheTargetsFault(t *testing.T) {
-	t.Parallel()
-
-	for delivery, want := range map[time.Duration]results.Party{ms: results.PartyClient, 3 * time.Second: results.PartyTarget} {
-		w := newWorld(t, "thresholds: [processed.p50 <= 1s]")
-		w.slowTarget(0, theEnd, delivery)
-		w.run()
-
-		// No message has been processed in the end.
-		processed := results.Operation{Name: results.OpProcessed, Planned: 1e6, Latency: results.Latency{Failed: 1e6}}
-		w.Run.Phases[0].Operations = append(w.Run.Phases[0].Operations, processed)
-		w.Conclude()
-
-		if got := w.Run.Thresholds[0]; got.Passed || got.Blame != want {
-			t.Errorf("with deliveries after %s: %+v, want a failure of the %s", delivery, got, want)
-		}
 	}
 }

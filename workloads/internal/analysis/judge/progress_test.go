@@ -6,6 +6,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 )
 
 const interrupted = "interrupted"
@@ -69,7 +70,7 @@ func TestAbortAfter(t *testing.T) {
 			name:    "most sends fail for long enough",
 			happens: func(w *world) { w.reject("", 2, theEnd, 60) },
 			want:    fail,
-			says:    lines{stopped + ": 60…Blame the target", "stopped after 6s because most sends had failed for 4s"},
+			says:    lines{stopped + ": 60…It counts", "stopped after 6s because most sends had failed for 4s"},
 		}, {
 			name:    "most sends fail only briefly",
 			happens: func(w *world) { w.reject("", 2, 5, 100) },
@@ -145,12 +146,12 @@ func TestAbortOnFail(t *testing.T) {
 		{
 			name: "the target becomes slow", workload: abortOn("send.p99 <= 5ms"),
 			happens: func(w *world) { w.slowTarget(3, theEnd, 20*ms) },
-			want:    fail, says: lines{"refuted send.p99 <= 5ms: 20.0 ms. Blame the target", "stopped after 4s"},
+			want:    fail, says: lines{"refuted send.p99 <= 5ms: 20.0 ms. It counts", "stopped after 4s"},
 			omits: "unknown send.p99",
 		}, {
 			name: "the evaluation is delayed", workload: abortOn("send.p99 <= 5ms per 1s, delayAbortEval: 6s"),
 			happens: func(w *world) { w.slowTarget(3, 4, 20*ms) },
-			want:    fail, says: lines{"refuted send.p99…until 4s. Blame the target", "stopped after 6s"},
+			want:    fail, says: lines{"refuted send.p99…until 4s. It counts", "stopped after 6s"},
 		}, {
 			name: "the first seconds have too few samples", workload: abortOn("send.p99 >= 1ms"),
 			happens: func(w *world) { w.perSecond = 10 },
@@ -165,14 +166,14 @@ func TestAbortOnFail(t *testing.T) {
 		}, {
 			name: "the target lowers the rate", workload: abortOn("send.rate >= 190/s"),
 			happens: func(w *world) { w.reject("", 3, 4, 50) },
-			want:    fail, says: lines{"refuted send.rate…Blame the target", "stopped after 4s"},
+			want:    fail, says: lines{"refuted send.rate…It counts", "stopped after 4s"},
 		}, {
 			name: "a message stays lost in a disturbed run", workload: abortOn("lost == 0"),
 			happens: func(w *world) {
 				pauseForGC(w)
 				suspect(func(int) results.Violation { return results.Violation{Kind: results.KindLost} })(w)
 			},
-			want: fail, says: lines{"refuted lost == 0: 1. Blame the target", "stopped after 2s", wasPaused},
+			want: fail, says: lines{"refuted lost == 0: 1. It counts", "stopped after 2s", wasPaused},
 		}, {
 			name: "a message stays lost, which the threshold allows", workload: abortOn("lost <= 1"),
 			happens: suspect(func(int) results.Violation { return results.Violation{Kind: results.KindLost} }),
@@ -195,7 +196,7 @@ func TestAbortOnFail(t *testing.T) {
 		}, {
 			name: "the client resends", workload: abortOn("resent == 0"),
 			happens: func(w *world) { w.interim = func(int) results.Ledger { return results.Ledger{Resent: 1} } },
-			want:    fail, says: lines{"refuted resent == 0: 1. Blame the client", "stopped after 1s"},
+			want:    fail, says: lines{"refuted resent == 0: 1. It counts", "stopped after 1s"},
 		},
 	})
 }
@@ -203,12 +204,12 @@ func TestAbortOnFail(t *testing.T) {
 // The ledger so far and the open windows are expensive, so the judge asks for them only where it uses them.
 func TestAsksOnlyForWhatItUses(t *testing.T) {
 	w := newWorld(t, "thresholds: [lost == 0, {threshold: send.p99 <= 5ms, abortOnFail: true}]")
-	if judge.New(w.Plan, 0).NeedsLedger() {
+	if judge.New(&history.Setup{Plan: w.Plan}).NeedsLedger() {
 		t.Error("the judge asks for the ledger")
 	}
 
 	for _, threshold := range w.Plan.Thresholds {
-		if threshold.Default && judge.HasRunningValue(threshold) {
+		if threshold.Default && threshold.HasRunningValue() {
 			t.Errorf("the judge asks for the open window of %s", threshold.Text)
 		}
 	}

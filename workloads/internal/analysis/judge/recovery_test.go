@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	tooManyErrors = "refuted send.errorRate <= 1%…Blame the target"
-	brokerAIsDown = "refuted outage.unrecovered == 0: 1; broker-a did not serve at the end…Blame the target"
-	targetIsDown  = "refuted outage.unrecovered == 0: 1; the cluster did not serve at the end…Blame the target"
+	tooManyErrors = "refuted send.errorRate <= 1%…It counts"
+	brokerAIsDown = "refuted outage.unrecovered == 0: 1; broker-a did not serve at the end…It counts"
+	targetIsDown  = "refuted outage.unrecovered == 0: 1; the cluster did not serve at the end…It counts"
 	brokerAUnseen = "unknown outage.unrecovered == 0: not known whether broker-a served at the end. Advice: let the run go on"
 
 	brokerAMayBeDown = "unknown outage.unrecovered == 0: not known whether broker-a served at the end. Advice: let each fault end"
@@ -52,7 +52,7 @@ func TestErrors(t *testing.T) {
 		}, {
 			name:    "nothing gets through",
 			happens: func(w *world) { w.reject("", 0, theEnd, 100) },
-			want:    fail, says: lines{tooManyErrors, "refuted send.count > 0…target"}, omits: "lost == 0",
+			want:    fail, says: lines{tooManyErrors, "refuted send.count > 0…It counts"}, omits: "lost == 0",
 		}, {
 			name: "sends fail in the warm-up", workload: withWarmup,
 			happens: func(w *world) { w.reject("", 0, 5, 50) },
@@ -100,7 +100,7 @@ func TestPlannedFaults(t *testing.T) {
 		}, {
 			name: "the user's own threshold counts the errors of a fault", workload: "thresholds: [send.errorRate <= 5%]",
 			happens: func(w *world) { killA(w, 2, 4) },
-			want:    fail, says: lines{"refuted send.errorRate <= 5%: 10…target"},
+			want:    fail, says: lines{"refuted send.errorRate <= 5%: 10…It counts"},
 		}, {
 			name: "the broker never recovers, and further faults overlap",
 			happens: func(w *world) {
@@ -285,7 +285,7 @@ func TestPlannedFaults(t *testing.T) {
 				w.slowTarget(0, theEnd, 20*ms)
 				w.Run.Events = []results.Event{{What: "kill", AtMillis: 8000, Failed: true, Result: i18n.Plain("the run ended before")}}
 			},
-			want: fail, says: lines{"refuted send.max <= 5ms…Blame the target", "the run was stopped"},
+			want: fail, says: lines{"refuted send.max <= 5ms…It counts", "the run was stopped"},
 		},
 	})
 }
@@ -565,7 +565,7 @@ func TestServingAtTheEnd(t *testing.T) {
 				w.probe = nil
 				w.End.Down = []string{"namesrv-1"}
 			},
-			want: fail, says: lines{"namesrv-1 did not serve at the end. Blame the target", "has unrecovered [namesrv-1]"},
+			want: fail, says: lines{"namesrv-1 did not serve at the end. It counts", "has unrecovered [namesrv-1]"},
 		}, {
 			name: "the broker gets no send after its fault",
 			happens: func(w *world) {

@@ -70,8 +70,10 @@ func describe(w *world) (findings, details lines) {
 	for _, t := range w.Run.Thresholds {
 		line := fmt.Sprintf("%s %s: %s.", t.State(), t.Expression, t.Actual)
 		switch {
-		case t.State() == results.Refuted, t.Blame != "":
-			findings = append(findings, fmt.Sprintf("%s Blame the %s", line, t.Blame))
+		case t.ByGenerator:
+			findings = append(findings, line+" Blame the generator")
+		case t.State() == results.Refuted:
+			findings = append(findings, line+" It counts")
 		case !t.Advice.IsZero():
 			findings = append(findings, fmt.Sprintf("%s Advice: %s", line, t.Advice))
 		default:

@@ -21,7 +21,7 @@ func TestThresholds(t *testing.T) {
 			name:     "the target is slow in one phase",
 			workload: twoPhases + "thresholds: [calm.send.p99 <= 5ms, rush.send.p99 <= 5ms, calm.send.count == 1000]",
 			happens:  func(w *world) { w.slowTarget(5, theEnd, 20*ms) },
-			want:     fail, says: lines{"refuted rush.send.p99 <= 5ms: 20.0 ms. Blame the target"},
+			want:     fail, says: lines{"refuted rush.send.p99 <= 5ms: 20.0 ms. It counts"},
 		}, {
 			name:     "the warm-up counts only where it is named",
 			workload: withWarmup + "thresholds: [send.p99 <= 5ms, send.count == 1000]",
@@ -140,7 +140,7 @@ func TestThresholds(t *testing.T) {
 			happens: func(w *world) {
 				w.Run.OutageTotals = map[string]results.OutageTotals{results.Producers: {Count: 1, Open: true}}
 			},
-			want: fail, says: lines{"refuted outage.max <= 5s: an outage that did not end. Blame the target"},
+			want: fail, says: lines{"refuted outage.max <= 5s: an outage that did not end. It counts"},
 		},
 	})
 }
@@ -162,7 +162,7 @@ func TestWindows(t *testing.T) {
 				w.slowTarget(3, 4, 30*ms)
 				w.slowTarget(6, 7, 20*ms)
 			},
-			want: fail, says: lines{"refuted send.p90 <= 10ms per 1s: 30.0 ms in the 1s until 4s. Blame the target"},
+			want: fail, says: lines{"refuted send.p90 <= 10ms per 1s: 30.0 ms in the 1s until 4s. It counts"},
 		}, {
 			name: "the worst window has the lowest rate", workload: "thresholds: [send.rate >= 100/s per 1s]",
 			want: pass, says: lines{"proven send.rate >= 100/s per 1s: 200"},
@@ -195,140 +195,7 @@ func TestWindows(t *testing.T) {
 				w.change("", 3, 4, func(b *batch) { b.All = 2 })
 				w.slowTarget(3, 5, 30*ms)
 			},
-			want: fail, says: lines{"refuted send.p90…until 5s. Blame the target"},
+			want: fail, says: lines{"refuted send.p90…until 5s. It counts"},
 		},
 	})
 }
-
-func TestBlame(t *testing.T) {
-	const (
-		busyBilling = "consumers: {billing: {threads: 1, processing: 5ms}, audit: {threads: 1, processing: 3ms}}\n"
-		oneHandler  = "consumers: {billing: {threads: 1, processing: 2ms}}\n"
-	)
-	kill := func(gaps map[string]int64, open ...string) func(*world) {
-		return func(w *world) { w.Run.Faults = []results.Fault{{Action: "kill", Gap: gaps, Open: open}} }
-	}
-
-	const (
-		limitsOutages   = "thresholds: [outage.max <= 5s]"
-		outageIsTooLong = "refuted outage.max <= 5s…Blame the target"
-	)
-	addOutage := func(w *world, o results.Outage) {
-		if w.Run.OutageTotals == nil {
-			w.Run.OutageTotals = map[string]results.OutageTotals{}
-		}
-		one := results.OutageTotals{Count: 1, MaxMillis: o.Millis, Open: o.Open}
-		w.Run.OutageTotals[o.Clients] = w.Run.OutageTotals[o.Clients].Plus(one)
-		w.Run.Outages = append(w.Run.Outages, o)
-	}
-
-	tell(t, []story{
-		{
-			name:     "a new client is served soon, but the workload's client is not",
-			workload: withKill + "thresholds: [kill.client <= 5s]",
-			happens:  kill(map[string]int64{"server": 2000, "client": 30_000}),
-			want:     fail, says: lines{"refuted kill.client <= 5s: 30…Blame the client"},
-		}, {
-			name: "no client is served again", workload: withKill + "thresholds: [kill.client <= 5s]",
-			happens: kill(map[string]int64{"server": 8000}, "client"),
-			want:    fail, says: lines{"refuted kill.client <= 5s: an outage that did not end. Blame the target"},
-		}, {
-			name:     "a new consumer is served soon, but the workload's consumers are not",
-			workload: withKill + "thresholds: [kill.consume <= 5s, outage.consumers.max <= 5s]",
-			happens: func(w *world) {
-				kill(map[string]int64{"read": 2000, "consume": 30_000})(w)
-				addOutage(w, results.Outage{Clients: results.Consumers, Millis: 30_000, Events: ofFirstFault})
-				addOutage(w, results.Outage{Clients: results.Consumers, Millis: 1000})
-				addOutage(w, results.Outage{Clients: results.Producers, Millis: 9000})
-			},
-			want: fail, says: lines{"refuted kill.consume <= 5s…the client", "refuted outage.consumers.max <= 5s…the client"},
-		}, {
-			name: "a new producer waits as long as the workload's producers", workload: withKill + limitsOutages,
-			happens: func(w *world) {
-				kill(map[string]int64{"server": 8000})(w)
-				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Events: ofFirstFault})
-			},
-			want: fail, says: lines{outageIsTooLong},
-		}, {
-			name: "no new producer has watched the fault", workload: withKill + limitsOutages,
-			happens: func(w *world) {
-				kill(map[string]int64{})(w)
-				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Events: ofFirstFault})
-			},
-			want: fail, says: lines{outageIsTooLong},
-		}, {
-			name: "an outage without a fault does not end", workload: withKill + limitsOutages,
-			happens: func(w *world) {
-				kill(map[string]int64{"server": 2000})(w)
-				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Events: ofFirstFault})
-				addOutage(w, results.Outage{Clients: results.Producers, Millis: 1000, Open: true})
-			},
-			want: fail, says: lines{outageIsTooLong},
-		}, {
-			name: "the handlers of one group are too slow",
-			workload: busyBilling + "thresholds: [billing.receive.p99 <= 5ms, audit.receive.p99 <= 5ms, " +
-				"receive.p99 <= 5ms, send.p99 <= 5ms]",
-			happens: func(w *world) { w.slowTarget(0, theEnd, 20*ms) },
-			want:    fail,
-			says: lines{
-				"refuted billing.receive.p99…client", "refuted audit.receive.p99…target", "refuted receive.p99…client",
-				"refuted send.p99…target",
-			},
-		}, {
-			name:     "the handlers limit the drain",
-			workload: oneHandler + withDrain + "thresholds: [load.receive.p99 <= 5ms, drain.catchUp <= 1s, lag.max <= 10]",
-			happens: func(w *world) {
-				w.slowTarget(0, theEnd, 20*ms)
-				w.Points = []results.Point{{Phase: "load", Lag: map[string]int64{"billing": 900}}}
-				w.catchUp["drain"] = &results.CatchUp{Millis: -1, Rate: 480}
-			},
-			want: fail,
-			says: lines{
-				"refuted load.receive.p99…target", "refuted drain.catchUp <= 1s: not within the phase. Blame the client",
-				"refuted lag.max <= 10: 900. Blame the client",
-			},
-		}, {
-			name: "the lag of each group has its own cause",
-			workload: "consumers: {busy: {threads: 1, processing: 10ms}, starved: , lazy: }\nwatch: {app: }\n" +
-				"thresholds: [busy.lag.max <= 10, starved.lag.max <= 10, lazy.lag.max <= 10, app.lag.max <= 10]",
-			happens: func(w *world) {
-				for _, name := range []string{"busy", "starved", "app"} {
-					w.progress = append(w.progress, results.GroupProgress{
-						Name:     name,
-						Watched:  name == "app",
-						MaxLag:   new(int64(900)),
-						Trend:    &results.Trend{MaxBacklog: 900},
-						Overload: &results.Overload{Members: 1, Rate: 95},
-					})
-				}
-				w.progress[2].Offsets = &results.OffsetReads{}
-				w.progress = append(w.progress, results.GroupProgress{Name: "lazy", MaxLag: new(int64(900)), Trend: &results.Trend{}})
-			},
-			want: fail,
-			says: lines{"refuted busy.lag…client", "refuted starved.lag…target", "refuted lazy.lag…client", "refuted app.lag…application"},
-		}, {
-			name:     "the handlers would keep up, but the target withholds half of the messages",
-			workload: "consumers: {billing: {threads: 1, processing: 5ms}}\nthresholds: [receive.rate >= 190/s]",
-			happens:  func(w *world) { w.group("billing").Left = 1000 },
-			want:     fail, says: lines{"refuted receive.rate…Blame the target", "unknown lost == 0"},
-		}, {
-			name: "the target limits the drain", workload: oneHandler + twoPhases + "thresholds: [rush.drainRate >= 400/s]",
-			happens: func(w *world) { w.catchUp["rush"] = &results.CatchUp{Millis: 4000, Rate: 50} },
-			want:    fail, says: lines{"refuted rush.drainRate >= 400/s: 50…Blame the target"},
-		}, {
-			name: "the driver does not show the backlog", workload: consumerOnly + "thresholds: [drain.catchUp <= 1s]",
-			happens: func(w *world) {
-				w.backlog = 100
-				w.Run.Ledger.Identified = 100
-				w.Run.Profile.Unknown.Backlog = true
-			},
-			want: inconclusive,
-			says: lines{
-				"proven receive.count > 0", "unknown drain.catchUp…Advice: add --namesrv",
-				"latencies count from the sender's clock", "the backlog and the time to drain it",
-			},
-		},
-	})
-}
-
-var ofFirstFault = []results.OutageEvent{{Fault: new(0)}}

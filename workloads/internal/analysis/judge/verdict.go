@@ -98,7 +98,7 @@ func withdrawProofs(run *results.Run) {
 func withoutProof(threshold results.Threshold) results.Threshold {
 	threshold.Passed = false
 	threshold.Open = true
-	threshold.Blame = ""
+	threshold.ByGenerator = false
 	threshold.Advice = i18n.None
 	return threshold
 }
@@ -136,10 +136,7 @@ func (r *review) judgeThresholds() (judged []results.Threshold, missedByLag []i1
 	aborting := r.Abort.Threshold
 	if aborting != nil {
 		judged = append(judged, *aborting)
-		judged[0].Blame = results.PartyTarget
-		if len(r.GeneratorFaults) > 0 {
-			judged[0].Blame = results.PartyGenerator
-		}
+		judged[0].ByGenerator = len(r.GeneratorFaults) > 0
 	}
 
 	for i, threshold := range r.Plan.Thresholds {
@@ -152,12 +149,12 @@ func (r *review) judgeThresholds() (judged []results.Threshold, missedByLag []i1
 		case threshold.Default && evaluation.inapplicable:
 			// The user has not asked for this check, so it must not keep the run from passing.
 		case aborting != nil && aborting.Expression == threshold.Text:
-			judged[0].Blame = r.blameAbort(threshold, evaluation.value)
+			judged[0].ByGenerator = r.mayBeDueToDisturbance(threshold, evaluation.value)
 		default:
 			result := r.judgeFailure(threshold, evaluation)
 			result.Default = threshold.Default
 			judged = append(judged, result)
-			if result.Blame == results.PartyGenerator {
+			if result.ByGenerator {
 				missedByLag = append(missedByLag, evaluation.generatorLag)
 			}
 		}
@@ -166,15 +163,7 @@ func (r *review) judgeThresholds() (judged []results.Threshold, missedByLag []i1
 	return judged, missedByLag
 }
 
-// blameAbort returns whose fault it is that a threshold of the plan has stopped the run.
-func (r *review) blameAbort(threshold workloads.Threshold, value float64) results.Party {
-	if r.mayBeDueToDisturbance(threshold, value) {
-		return results.PartyGenerator
-	}
-	return r.assignBlame(threshold, value)
-}
-
-// judgeFailure returns the result of a threshold. If it is refuted, it gets the party that is to blame, or loses its proof.
+// judgeFailure returns the result of a threshold. A failure that the run itself may have caused loses its proof.
 func (r *review) judgeFailure(threshold workloads.Threshold, evaluation evaluation) results.Threshold {
 	result := evaluation.Threshold
 	if result.State() != results.Refuted {
@@ -182,15 +171,11 @@ func (r *review) judgeFailure(threshold workloads.Threshold, evaluation evaluati
 	}
 
 	mayBeDueToStop := r.wasStopped() && !survivesInterruption(threshold, evaluation.value)
-	switch {
-	case mayBeDueToStop, r.mayBeDueToDisturbance(threshold, evaluation.value):
+	if mayBeDueToStop || r.mayBeDueToDisturbance(threshold, evaluation.value) {
 		return withoutProof(result)
-	case !evaluation.generatorLag.IsZero():
-		result.Blame = results.PartyGenerator
-	default:
-		result.Blame = r.assignBlame(threshold, evaluation.value)
 	}
 
+	result.ByGenerator = !evaluation.generatorLag.IsZero()
 	if threshold.Op != "" {
 		result.Operation = threshold.Op
 		result.Phase = threshold.Phase

@@ -26,7 +26,6 @@ import (
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/observation"
 	"rmqbench/workloads/internal/load/recorder"
-	"rmqbench/workloads/internal/load/search"
 )
 
 // Config configures an Aggregator.
@@ -119,7 +118,7 @@ func New(cfg Config) *Aggregator {
 		backlogs:    newBacklogTracker(phases, len(plan.Consumers)),
 		lags:        newLagState(cfg),
 		spans:       newSpanState(cfg),
-		search:      searchState{watched: map[string][]search.QueueState{}},
+		search:      searchState{watched: map[string]history.Curve{}},
 	}
 
 	for g := range a.groups {

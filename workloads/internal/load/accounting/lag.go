@@ -1,9 +1,12 @@
 package accounting
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/lag"
 )
 
@@ -41,7 +44,7 @@ func (a *Aggregator) OffsetsOf(group string) *lag.OffsetTracker { return a.lags.
 // trackBacklogs passes the backlogs of a round on to the trackers of their groups.
 func (a *Aggregator) trackBacklogs(s backlogSample) {
 	for i, g := range s.groups {
-		sample := lag.Sample{
+		sample := history.Sample{
 			At:       s.at,
 			Arrived:  float64(g.received + g.backlog),
 			Consumed: float64(g.received),
@@ -113,4 +116,24 @@ func (p *inheritance) describeGroup(group int, out *results.GroupProgress) {
 	out.Backlog = alone.Backlog
 	out.CatchUp = alone.CatchUp
 	out.TransitMillis = alone.TransitMillis
+}
+
+// Curves returns the arrivals and completions of each group in a phase. Offsets take the place of the
+// ledger for a group that is followed through them.
+func (a *Aggregator) Curves(phase int) (all []history.GroupCurve) {
+	add := func(group string, curve history.GroupCurve) {
+		curve.Group = group
+		curve.Phase = a.timeline.Phases[phase].Name
+		all = append(all, curve)
+	}
+
+	for i, c := range a.plan.Consumers {
+		if tracker := a.lags.ofLedger[i]; tracker != nil && a.OffsetsOf(c.Name) == nil {
+			add(c.Name, tracker.Curve(phase))
+		}
+	}
+	for _, group := range slices.Sorted(maps.Keys(a.lags.ofOffsets)) {
+		add(group, a.OffsetsOf(group).Curve(phase))
+	}
+	return all
 }

@@ -7,7 +7,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/history"
-	"rmqbench/workloads/internal/load/lag"
 	"rmqbench/workloads/internal/load/recorder"
 	"rmqbench/workloads/internal/load/search"
 )
@@ -17,7 +16,7 @@ type searchState struct {
 	steps   []results.SearchStep // so far
 	result  *results.Search
 	faults  int
-	watched map[string][]search.QueueState // by group: what no reading has had yet
+	watched map[string]history.Curve // by group: what no reading has had yet
 }
 
 // followForSearch keeps the states of a group for the next reading, if it is a watched group.
@@ -26,8 +25,8 @@ func (a *Aggregator) followForSearch(group string) {
 		return
 	}
 
-	a.OffsetsOf(group).OnSample = func(s lag.Sample) {
-		a.search.watched[group] = append(a.search.watched[group], search.QueueState{At: s.At, Arrived: s.Arrived, Waiting: s.Backlog})
+	a.OffsetsOf(group).OnSample = func(s history.Sample) {
+		a.search.watched[group] = append(a.search.watched[group], s)
 	}
 }
 
@@ -59,8 +58,8 @@ func (a *Aggregator) Read() search.Reading {
 	})
 
 	addQueue := func(group string, delay time.Duration, arrived, waiting int64) {
-		state := search.QueueState{At: a.now, Arrived: float64(arrived), Waiting: float64(waiting)}
-		r.Queues = append(r.Queues, search.QueueUpdate{Group: group, Delay: delay, States: []search.QueueState{state}})
+		state := history.Sample{At: a.now, Arrived: float64(arrived), Backlog: float64(waiting)}
+		r.Queues = append(r.Queues, search.QueueUpdate{Group: group, Delay: delay, States: history.Curve{state}})
 	}
 
 	addQueue("", 0, due, due-r.Sends.Ended)

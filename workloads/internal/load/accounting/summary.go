@@ -47,6 +47,7 @@ func (a *Aggregator) Finish(run *results.Run, consumedAll []bool, aborted bool) 
 			phase := a.phaseResult(i, total)
 			evidence.Backlogs = append(evidence.Backlogs, a.backlogs.phases[i].waitedFor(&phase))
 			a.describeGroups(i, &phase)
+			evidence.Curves = append(evidence.Curves, a.Curves(i)...)
 			run.Phases = append(run.Phases, phase)
 		}
 	}

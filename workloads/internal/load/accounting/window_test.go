@@ -9,8 +9,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/recorder"
 )
@@ -38,17 +38,19 @@ func twoGroups(requests bool, thresholds ...workloads.Threshold) judgedWindows {
 
 	return judgedWindows{
 		New(Config{Layout: layout.New(layout.Config{Plan: plan, Generators: 1}), Timeline: layout.NewTimeline(plan)}),
-		judge.New(plan, 0),
+		judge.New(&history.Setup{Plan: plan}),
 	}
 }
 
 func (w judgedWindows) end(at time.Duration, last bool) {
 	w.now = at
-	w.Collect(last, w.judge.AddWindow)
+	w.Collect(last, func(threshold int, window *history.Window) {
+		w.judge.Add(&history.Entry{Window: w.judge.MeasureWindow(threshold, window)})
+	})
 }
 
 func (w judgedWindows) result(threshold int) results.Threshold {
-	m := analysis.Measurement{Case: judge.Case{Plan: w.plan, Run: new(results.Run), Samples: w.samples}, Judge: w.judge}
+	m := judge.Measurement{Case: judge.Case{Plan: w.plan, Run: new(results.Run), Samples: w.Samples}, Judge: w.judge}
 	m.Conclude()
 	return m.Run.Thresholds[threshold]
 }

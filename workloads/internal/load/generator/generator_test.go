@@ -172,9 +172,10 @@ func TestDeliveryKeepsTheSendersPhase(t *testing.T) {
 	}
 
 	round(true)
-	measured, _ := a.Finish(new(results.Run), []bool{true}, false)
+	run := new(results.Run)
+	a.Finish(run, []bool{true}, false)
 	var received []int64
-	for _, op := range measured.Run.Operations {
+	for _, op := range run.Operations {
 		if op.Name == results.OpReceive {
 			received = append(received, op.Count)
 		}

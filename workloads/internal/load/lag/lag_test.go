@@ -9,6 +9,8 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/analysis/backlog"
+	"rmqbench/workloads/internal/history"
 )
 
 const (
@@ -107,6 +109,7 @@ func (a *application) watch(phases edges) (all []results.GroupProgress, tracker 
 	for i := range len(phases) - 1 {
 		all = append(all, results.GroupProgress{Watched: true})
 		tracker.Describe(i, phases.To(i)-phases.From(i), &all[i])
+		backlog.DescribeGroup(&all[i], tracker.Curve(i))
 	}
 	return all, tracker
 }
@@ -269,10 +272,11 @@ func TestRampWithSlowHandlers(t *testing.T) {
 		for at := time.Duration(0); at <= 40*sec; at += poll {
 			arrived := arrivedBy(at.Seconds())
 			consumed = min(consumed+limit*poll.Seconds(), arrivedBy(max(0, at.Seconds()-handlerSeconds)))
-			tracker.Add(Sample{At: at, Arrived: arrived, Consumed: consumed, Backlog: arrived - consumed, Members: 1})
+			tracker.Add(history.Sample{At: at, Arrived: arrived, Consumed: consumed, Backlog: arrived - consumed, Members: 1})
 		}
 
 		tracker.Describe(0, &got)
+		backlog.DescribeGroup(&got, tracker.Curve(0))
 		return got
 	}
 
@@ -364,11 +368,12 @@ func TestGrowth(t *testing.T) {
 	} {
 		tracker := NewTracker(edges{0, time.Hour}, 1)
 		for i := range c.samples {
-			tracker.Add(Sample{At: time.Duration(i) * sec, Arrived: float64(i * rate), Backlog: c.backlog(float64(i))})
+			tracker.Add(history.Sample{At: time.Duration(i) * sec, Arrived: float64(i * rate), Backlog: c.backlog(float64(i))})
 		}
 
 		var got results.GroupProgress
 		tracker.Describe(0, &got)
+		backlog.DescribeGroup(&got, tracker.Curve(0))
 		growth := got.Trend.Growth
 		if (growth == nil) != (c.samples < 8) || (growth != nil && growth.AtLeast > 0) != c.grows {
 			t.Errorf("%s: %+v", c.name, growth)

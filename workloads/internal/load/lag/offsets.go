@@ -6,6 +6,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 )
 
 // minRateSpan is the shortest time over which the rate of a results.WatchPoint is taken.
@@ -15,7 +16,7 @@ const minRateSpan = 900 * time.Millisecond
 type Offsets struct {
 	At        time.Time
 	Positions map[driver.Queue]driver.Position
-	Members   int // or UnknownMembers
+	Members   int // or history.UnknownMembers
 }
 
 // Client says how a group consumes. Its fields are those of results.OffsetReads.
@@ -24,7 +25,7 @@ type Client struct{ Pops, Filters bool }
 // OffsetTracker follows a group through its committed offsets.
 type OffsetTracker struct {
 	// OnSample, if not nil, gets each state of the group once its commits have shown it.
-	OnSample func(Sample)
+	OnSample func(history.Sample)
 
 	tracker *Tracker
 	poll    time.Duration
@@ -34,7 +35,7 @@ type OffsetTracker struct {
 	queues  map[driver.Queue]*queue
 	pending []*reading // not yet passed to tracker
 	latest  *reading
-	sample  Sample // the last one that was passed to tracker
+	sample  history.Sample // the last one that was passed to tracker
 
 	phases       []phaseReads
 	currentPhase int // of the latest reading; -1 before the load
@@ -46,9 +47,9 @@ type OffsetTracker struct {
 
 	// These are for TakePoint.
 	peakLag    int64 // since the last point; -1 without a reading
-	rateFrom   Sample
+	rateFrom   history.Sample
 	rate       *float64
-	commitWait time.Duration
+	CommitWait time.Duration
 }
 
 // phaseReads is what the readings of a phase show without any interpolation.
@@ -188,7 +189,7 @@ func (t *OffsetTracker) recordInPhase(r *reading) {
 
 func (p *phaseReads) addMembers(members int) {
 	switch {
-	case members == UnknownMembers:
+	case members == history.UnknownMembers:
 	case p.members == nil:
 		p.members = &results.MemberRange{Min: members, Max: members}
 	default:
@@ -203,17 +204,17 @@ func (t *OffsetTracker) passResolved() {
 		r := t.pending[0]
 		t.pending = t.pending[1:]
 
-		t.sample = Sample{
+		t.sample = history.Sample{
 			At:           r.at.Sub(t.start),
 			Arrived:      t.sample.Arrived + r.arrived,
 			Consumed:     t.sample.Consumed + r.consumed,
 			Backlog:      r.backlog,
 			Members:      r.members,
-			queuesBehind: r.queuesBehind,
+			QueuesBehind: r.queuesBehind,
 		}
 		if r.commits > 0 {
-			t.sample.commitWait = r.commitWaits / time.Duration(r.commits)
-			t.commitWait = t.sample.commitWait
+			t.sample.CommitWait = r.commitWaits / time.Duration(r.commits)
+			t.CommitWait = t.sample.CommitWait
 		}
 
 		t.tracker.Add(t.sample)
@@ -270,18 +271,18 @@ func (t *OffsetTracker) TakePoint(now time.Time) (point results.WatchPoint, lag 
 	t.peakLag = -1
 
 	if t.sample.At-t.rateFrom.At >= minRateSpan {
-		_, rate := ratesOf([]Sample{t.rateFrom, t.sample})
+		_, rate := history.Curve{t.rateFrom, t.sample}.Rates()
 		t.rate = &rate
 		t.rateFrom = t.sample
 	}
 
-	point = results.WatchPoint{Members: UnknownMembers, Consumed: round(t.sample.Consumed), AsOfMillis: t.sample.At.Milliseconds()}
+	point = results.WatchPoint{Members: history.UnknownMembers, Consumed: round(t.sample.Consumed), AsOfMillis: t.sample.At.Milliseconds()}
 	if t.latest == nil || now.Sub(t.latest.at) > MaxReadTime(t.poll) {
 		return point, lag
 	}
 
 	point.Rate = t.rate
-	point.CommitMillis = t.commitWait.Milliseconds()
+	point.CommitMillis = t.CommitWait.Milliseconds()
 	if !t.hidesMembers() {
 		point.Members = t.latest.members
 	}
@@ -312,12 +313,20 @@ func (t *OffsetTracker) Describe(phase int, length time.Duration, out *results.G
 	if out.Watched && !t.hidesMembers() {
 		out.Members = t.phases[phase].members
 	}
-	if out.Overload != nil && t.hidesMembers() {
-		out.Overload.Members = UnknownMembers
-	}
 	if out.Trend != nil {
 		t.describeCatchUp(phase, length, out)
 	}
+}
+
+// Curve is like Tracker.Curve.
+func (t *OffsetTracker) Curve(phase int) history.GroupCurve {
+	curve := t.tracker.Curve(phase)
+	if t.hidesMembers() {
+		for i := range curve.Samples {
+			curve.Samples[i].Members = history.UnknownMembers
+		}
+	}
+	return curve
 }
 
 // describeCatchUp fills in what became of the backlog at the start of a phase. Its times are those of the commits that prove it,
@@ -342,7 +351,7 @@ func (t *OffsetTracker) describeCatchUp(phase int, length time.Duration, out *re
 	out.CatchUp = &results.CatchUp{Backlog: out.Backlog, Millis: -1}
 	if reads.caughtUp != nil {
 		out.CatchUp.Millis = reads.caughtUp.Milliseconds()
-		samples = samplesUntil(samples, func(s Sample) bool { return s.At-samples[0].At >= *reads.caughtUp })
+		samples = samplesUntil(samples, func(s history.Sample) bool { return s.At-samples[0].At >= *reads.caughtUp })
 	}
 
 	out.CatchUp.Received = round(samples[len(samples)-1].Consumed - samples[0].Consumed)
@@ -361,27 +370,27 @@ func (t *OffsetTracker) inflowAtStart(phase int) float64 {
 		}
 	}
 
-	inflow, _ := ratesOf(samples)
+	inflow, _ := samples.Rates()
 	return inflow
 }
 
 // drainRate returns the rate at which a backlog was consumed while the group had members. It leaves out the last tenth of the
 // backlog, because the offsets do not show when the queues ran empty.
-func drainRate(samples []Sample) float64 {
+func drainRate(samples history.Curve) float64 {
 	rest := samples[0].Backlog / 10
-	if end := slices.IndexFunc(samples, func(s Sample) bool { return s.Backlog < rest }); end >= 0 {
+	if end := slices.IndexFunc(samples, func(s history.Sample) bool { return s.Backlog < rest }); end >= 0 {
 		samples = samples[:max(2, end)]
 	}
-	if joined := slices.IndexFunc(samples, func(s Sample) bool { return s.Members != 0 }); joined > 0 {
+	if joined := slices.IndexFunc(samples, func(s history.Sample) bool { return s.Members != 0 }); joined > 0 {
 		samples = samples[joined-1:]
 	}
 
-	_, rate := ratesOf(samples)
+	_, rate := samples.Rates()
 	return rate
 }
 
 // samplesUntil returns the samples up to the first one, after the very first, for which isLast is true.
-func samplesUntil(samples []Sample, isLast func(Sample) bool) []Sample {
+func samplesUntil(samples history.Curve, isLast func(history.Sample) bool) history.Curve {
 	if i := slices.IndexFunc(samples[1:], isLast); i >= 0 {
 		return samples[:i+2]
 	}

@@ -1,5 +1,5 @@
-// Package lag finds out how well a consumer group keeps up in each phase: how fast it consumes, whether its backlog grows, and
-// when it falls behind.
+// Package lag records the cumulative arrivals and completions of a consumer group in each phase. Package backlog
+// concludes from them whether the group keeps up.
 //
 // A Tracker takes samples of a group's backlog. For the run's own groups they come from the ledger, and are exact. Of an
 // application's group, the brokers know only the committed offsets, which move in steps. An OffsetTracker reconstructs the
@@ -15,35 +15,21 @@ package lag
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/results/stats"
+	"rmqbench/workloads/internal/history"
 )
 
 // maxSamples bounds the samples that are kept of a phase. At least half as many remain of a long phase.
 const maxSamples = 128
-
-// UnknownMembers is the number of members of a group whose members cannot be seen.
-const UnknownMembers = -1
 
 // Phases says when the phases of a run are. Times count from the start of the load.
 type Phases interface {
 	From(phase int) time.Duration
 	To(phase int) time.Duration
 	PhaseAt(at time.Duration) int
-}
-
-// Sample is the state of a group at a time.
-type Sample struct {
-	At                time.Duration
-	Arrived, Consumed float64 // messages, from any origin
-	Backlog           float64
-	Members           int // that are able to consume, or UnknownMembers
-
-	// Only offsets show the following.
-	queuesBehind int
-	commitWait   time.Duration // see results.OffsetReads.CommitMillis
 }
 
 // Tracker keeps evenly spaced samples of a group for each phase.
@@ -54,7 +40,7 @@ type Tracker struct {
 	blur time.Duration
 
 	current  int // the phase of previous
-	previous *Sample
+	previous *history.Sample
 }
 
 // NewTracker returns a tracker for a number of phases.
@@ -63,7 +49,7 @@ func NewTracker(phases Phases, count int) *Tracker {
 }
 
 // Add takes the next sample. Samples before the load only serve to interpolate the state at its start.
-func (t *Tracker) Add(s Sample) {
+func (t *Tracker) Add(s history.Sample) {
 	if t.previous == nil {
 		t.previous = new(s)
 	}
@@ -92,7 +78,7 @@ func (t *Tracker) Add(s Sample) {
 }
 
 // interpolate returns the state at a time between two samples.
-func interpolate(a, b Sample, at time.Duration) Sample {
+func interpolate(a, b history.Sample, at time.Duration) history.Sample {
 	share := 1.0
 	if b.At > a.At {
 		share = min(1, max(0, float64(at-a.At)/float64(b.At-a.At)))
@@ -103,78 +89,35 @@ func interpolate(a, b Sample, at time.Duration) Sample {
 	between.Arrived += share * (b.Arrived - a.Arrived)
 	between.Consumed += share * (b.Consumed - a.Consumed)
 	between.Backlog += share * (b.Backlog - a.Backlog)
-	between.commitWait = 0
+	between.CommitWait = 0
 	return between
 }
 
-// Describe fills in the trend and the overload of a phase, if it has samples.
+// Describe fills in the rates and the highest backlog of a phase, if it has samples.
 func (t *Tracker) Describe(phase int, out *results.GroupProgress) {
 	samples := t.series[phase].samples
 	if len(samples) < 2 {
 		return
 	}
 
-	inflow, rate := ratesOf(samples)
-	length := spanOf(samples)
+	inflow, rate := samples.Rates()
+	length := samples.Length()
 	out.Trend = &results.Trend{
 		Millis:     length.Milliseconds(),
 		Inflow:     inflow,
 		Rate:       rate,
 		MaxBacklog: round(t.series[phase].maxBacklog),
 	}
-
-	points := make([]stats.Point, len(samples))
-	for i, s := range samples {
-		points[i] = stats.Point{X: s.At.Seconds(), Y: s.Backlog}
-	}
-
-	// The samples between two commits share the error of those commits, which the confidence bound cannot see.
-	blurred := 1.5 * inflow * t.blur.Seconds() / length.Seconds()
-	if slope, atLeast, ok := stats.Slope(points); ok {
-		out.Trend.Growth = &results.Growth{Rate: slope, AtLeast: atLeast - blurred - growthInFlight(samples)}
-	}
-	out.Overload = findOverload(samples, t.blur, out.Trend.Grows())
 }
 
-// growthInFlight returns the most by which a backlog grows per second only because the load rises. A group that keeps up has
-// the messages of a fixed time in its handlers (Little's law), and consumes more as more arrives.
-func growthInFlight(samples []Sample) float64 {
-	// A longer time is taken for a queue, and not for the work of handlers. The margin is for handlers that slow down under load.
-	const maxSeconds, margin = float64(maxHandlerTime / time.Second), 1.5
-
-	quarter := len(samples) / 4
-	early := samples[:quarter+1]
-	late := samples[len(samples)-1-quarter:]
-	earlyInflow, earlyRate := ratesOf(early)
-	lateInflow, lateRate := ratesOf(late)
-
-	rise := min(lateInflow-earlyInflow, lateRate-earlyRate)
-	if rise <= 0 {
-		return 0
-	}
-
-	// Each quarter overstates the time if it has a queue, so the shorter time counts.
-	seconds := min(maxSeconds, secondsInBacklog(early), secondsInBacklog(late))
-	return margin * seconds * rise / (late[0].At - early[0].At).Seconds()
-}
-
-// secondsInBacklog returns for how long a message was part of the backlog on average, or +Inf if none was consumed.
-func secondsInBacklog(samples []Sample) float64 {
-	_, rate := ratesOf(samples)
-	if rate == 0 {
-		return math.Inf(1)
-	}
-
-	var sum float64
-	for _, s := range samples {
-		sum += s.Backlog
-	}
-	return sum / float64(len(samples)) / rate
+// Curve returns the samples of a phase, without the names of the group and the phase.
+func (t *Tracker) Curve(phase int) history.GroupCurve {
+	return history.GroupCurve{Samples: slices.Clone(t.series[phase].samples), Blur: t.blur}
 }
 
 // series has the samples of one phase. The last of them is the latest, and the others are at least spacing apart.
 type series struct {
-	samples []Sample
+	samples history.Curve
 	spacing time.Duration
 
 	// These cover the samples that were not kept as well.
@@ -182,9 +125,9 @@ type series struct {
 	maxCommitWait time.Duration
 }
 
-func (s *series) add(sample Sample) {
+func (s *series) add(sample history.Sample) {
 	s.maxBacklog = max(s.maxBacklog, sample.Backlog)
-	s.maxCommitWait = max(s.maxCommitWait, sample.commitWait)
+	s.maxCommitWait = max(s.maxCommitWait, sample.CommitWait)
 
 	n := len(s.samples)
 	switch {
@@ -207,17 +150,7 @@ func (s *series) dropEverySecond() {
 	}
 
 	s.samples = kept
-	s.spacing = spanOf(kept) / time.Duration(len(kept))
-}
-
-func spanOf(samples []Sample) time.Duration { return samples[len(samples)-1].At - samples[0].At }
-
-// ratesOf returns how many messages arrived and were consumed per second, from the first sample to the last.
-func ratesOf(samples []Sample) (inflow, rate float64) {
-	first := samples[0]
-	last := samples[len(samples)-1]
-	seconds := max(spanOf(samples), time.Millisecond).Seconds()
-	return max(0, last.Arrived-first.Arrived) / seconds, max(0, last.Consumed-first.Consumed) / seconds
+	s.spacing = kept.Length() / time.Duration(len(kept))
 }
 
 func round(messages float64) int64 { return int64(math.Round(messages)) }

@@ -104,11 +104,3 @@ const stillAnswering = 5 * sec
 func (r *reference) isOfService(t threshold) bool {
 	return r.service != nil && (t.isOfResults() || t.op == "flow") && (t.group == "" || t.group == r.reader().name)
 }
-
-// partyOfService returns who is to blame if the results of the service miss a threshold.
-func (r *reference) partyOfService() string {
-	if r.outages != nil || r.run.child("ledger").count("lost") > 0 {
-		return "target"
-	}
-	return "application"
-}

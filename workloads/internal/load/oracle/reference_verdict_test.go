@@ -87,24 +87,13 @@ func (r *reference) checkThresholds() {
 	r.checkServing()
 }
 
-// checkBlame checks that a refuted threshold, and no other, names a party. The generator must really have been late.
-func (r *reference) checkBlame(n node, t threshold) {
-	parties := []string{""}
-	if !n.flag("passed") && !n.flag("open") {
-		parties = []string{"target"}
-		if !t.isOfSends() && !t.isOfOutages() && (t.op != "" || t.phase != "") { // the simulated handlers may be too slow
-			parties = append(parties, "client")
-		}
-		if r.isOfService(t) {
-			parties = []string{r.partyOfService()}
-		}
-		if r.mayBlameGenerator(t) {
-			parties = append(parties, "generator")
-		}
-	}
-	n.require("blame", slices.Contains(parties, n.text("blame")), parties)
+func isRefuted(threshold node) bool { return !threshold.flag("passed") && !threshold.flag("open") }
 
-	if n.text("blame") != "" && !n.flag("aborted") && t.op != "" {
+// checkBlame checks that a threshold is charged to the generator only if that was really late.
+func (r *reference) checkBlame(n node, t threshold) {
+	n.require("byGenerator", !n.flag("byGenerator") || (isRefuted(n) && r.mayBlameGenerator(t)), false)
+
+	if isRefuted(n) && !n.flag("aborted") && t.op != "" {
 		n.equal("operation", t.op)
 		n.require("phase", n.text("phase") == t.phase, t.phase)
 	}
@@ -374,7 +363,7 @@ func (r *reference) checkVerdict() {
 
 	thresholds := r.run.list("thresholds")
 	droppedInStall := some(r.dropped, func(m *message) bool { return isMeasured(m) && r.stall.has(m.scheduled()) })
-	mayBeInvalid := droppedInStall || some(thresholds, func(t node) bool { return t.text("blame") == "generator" })
+	mayBeInvalid := droppedInStall || some(thresholds, func(t node) bool { return t.flag("byGenerator") })
 
 	n := r.run.child("verdict")
 	status := "valid"
@@ -388,7 +377,7 @@ func (r *reference) checkVerdict() {
 
 	result := strings.ToUpper(status)
 	switch {
-	case some(thresholds, func(t node) bool { return t.text("blame") != "" && t.text("blame") != "generator" }):
+	case some(thresholds, func(t node) bool { return isRefuted(t) && !t.flag("byGenerator") }):
 		result = "FAIL"
 	case status != "valid":
 	case some(thresholds, func(t node) bool { return t.flag("open") }):

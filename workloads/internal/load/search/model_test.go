@@ -10,6 +10,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/history"
 )
 
 // limiter is a token bucket, which is full at the start. With a burst of one message, it is a server of a fixed speed.
@@ -70,8 +71,8 @@ type model struct {
 	failed     []times
 	acked      times
 	consumed   times
-	backlogs   []QueueState // that no reading has had yet
-	longestLag float64      // the longest wait of a send or a delivery
+	backlogs   history.Curve // that no reading has had yet
+	longestLag float64       // the longest wait of a send or a delivery
 }
 
 func (m *model) Begin(phase string, rate float64) {
@@ -153,10 +154,10 @@ func (m *model) newReading(at time.Duration) Reading {
 	}
 
 	due := m.acked.countUntil(m.now)
-	m.backlogs = append(m.backlogs, QueueState{At: at, Arrived: float64(due), Waiting: float64(due - m.consumed.countUntil(m.now))})
+	m.backlogs = append(m.backlogs, history.Sample{At: at, Arrived: float64(due), Backlog: float64(due - m.consumed.countUntil(m.now))})
 
 	r.Queues = []QueueUpdate{
-		{States: []QueueState{{At: at, Arrived: float64(m.arrivals), Waiting: float64(m.arrivals - r.Sends.Ended)}}},
+		{States: history.Curve{{At: at, Arrived: float64(m.arrivals), Backlog: float64(m.arrivals - r.Sends.Ended)}}},
 		{Group: "billing", Delay: m.delay, IsService: m.commitInterval > 0, Filters: m.filters},
 	}
 	if m.commitInterval == 0 || at%m.commitInterval == 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
 )
 
 // Reading is the state of a run at a time. Its counts are messages since the start.
@@ -33,7 +34,7 @@ func (r SendResults) failedShare() float64 { return float64(r.Failed) / float64(
 type QueueUpdate struct {
 	Group  string
 	Delay  time.Duration // after which a message that has arrived reaches the queue
-	States []QueueState
+	States history.Curve
 
 	IsService bool // the group is of an application that gets the run's messages, and not a neighbor
 	Filters   bool // its offsets may stay behind the messages that it does not want
@@ -126,7 +127,7 @@ func (m *monitor) measure(period *busyPeriod) (throughput float64, length time.D
 		first, last := period.queue.findBusyPeriod(period.from)
 		from = first.At - period.queue.delay
 		to = last.At - period.queue.delay
-		servedShare -= (last.Waiting - first.Waiting) / max(1, last.Arrived-first.Arrived)
+		servedShare -= (last.Backlog - first.Backlog) / max(1, last.Arrived-first.Arrived)
 	}
 
 	first := m.readingAt(from)

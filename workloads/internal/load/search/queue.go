@@ -3,15 +3,10 @@ package search
 import (
 	"math"
 	"slices"
-	"sort"
 	"time"
-)
 
-// QueueState is the state of a place where messages wait. Arrived counts messages from any origin.
-type QueueState struct {
-	At               time.Duration
-	Arrived, Waiting float64
-}
+	"rmqbench/workloads/internal/history"
+)
 
 const (
 	// A queue is overloaded if its messages wait maxExtraWait longer than when it was calm, and it is busy from busyWait on.
@@ -36,7 +31,7 @@ const (
 type queue struct {
 	group  string
 	delay  time.Duration // as in QueueUpdate
-	states []QueueState  // in the order of time; never empty
+	states history.Curve // in the order of time; never empty
 
 	isService, filters bool // as in QueueUpdate
 
@@ -50,57 +45,40 @@ func newQueue(of QueueUpdate) *queue {
 		delay:     of.Delay,
 		isService: of.IsService,
 		filters:   of.Filters,
-		states:    []QueueState{{}},
+		states:    history.Curve{{}},
 		calmWait:  maxCalmWait,
 	}
 }
 
-func (q *queue) add(state QueueState) {
+func (q *queue) add(state history.Sample) {
 	if state.At > q.latest().At {
 		q.states = appendBounded(q.states, state)
-		q.stuck = min(q.stuck, state.Waiting)
+		q.stuck = min(q.stuck, state.Backlog)
 	}
 }
 
-func appendBounded[T any](history []T, next T) []T {
-	if len(history) == maxHistory {
-		history = slices.Delete(history, 0, maxHistory/2)
+func appendBounded[T any](all []T, next T) []T {
+	if len(all) == maxHistory {
+		all = slices.Delete(all, 0, maxHistory/2)
 	}
-	return append(history, next)
+	return append(all, next)
 }
 
-func (q *queue) latest() QueueState { return q.states[len(q.states)-1] }
+func (q *queue) latest() history.Sample { return q.states[len(q.states)-1] }
 
-// indexAt returns the index of the first state from a time on, or else that of the latest.
-func (q *queue) indexAt(at time.Duration) int {
-	return sort.Search(len(q.states)-1, func(i int) bool { return q.states[i].At >= at })
+// countOverdue is history.Curve.Overdue without the messages that are stuck.
+func (q *queue) countOverdue(state history.Sample, wait time.Duration) float64 {
+	return q.states.Overdue(state, wait) - q.stuck
 }
 
-// arrivedBy returns how many messages had arrived by a time.
-func (q *queue) arrivedBy(at time.Duration) float64 {
-	i := q.indexAt(at)
-	after := q.states[i]
-	if i == 0 || after.At <= at {
-		return after.Arrived
-	}
-
-	before := q.states[i-1]
-	return before.Arrived + (after.Arrived-before.Arrived)*float64(at-before.At)/float64(after.At-before.At)
+func (q *queue) isBusy(state history.Sample) bool {
+	return q.countOverdue(state, q.calmWait+busyWait) > 0
 }
-
-// countOverdue returns how many messages in a state had waited for longer than a time, if the queue is served in order. The
-// result is negative if even younger messages had been served.
-func (q *queue) countOverdue(state QueueState, wait time.Duration) float64 {
-	served := state.Arrived - state.Waiting + q.stuck
-	return q.arrivedBy(state.At-wait) - served
-}
-
-func (q *queue) isBusy(state QueueState) bool { return q.countOverdue(state, q.calmWait+busyWait) > 0 }
 
 // learnCalm takes the longest wait of a time without an overload. Where messages are served in rounds, as with a linger time,
 // a single moment may have a far shorter one.
 func (q *queue) learnCalm(from, to time.Duration) {
-	states := q.states[q.indexAt(from) : q.indexAt(to)+1]
+	states := q.states[q.states.IndexAt(from) : q.states.IndexAt(to)+1]
 
 	var shortest time.Duration
 	if q.delay > 0 {
@@ -109,7 +87,7 @@ func (q *queue) learnCalm(from, to time.Duration) {
 
 	// A wait as long as the whole time shows only that none of its messages has been served yet.
 	for wait := shortest; wait < min(q.calmWait, shortest+to-from-busyWait); wait += busyWait / 5 {
-		hasLongerWait := func(state QueueState) bool { return q.countOverdue(state, wait) > 0 }
+		hasLongerWait := func(state history.Sample) bool { return q.countOverdue(state, wait) > 0 }
 		if !slices.ContainsFunc(states, hasLongerWait) {
 			q.calmWait = wait
 			return
@@ -122,14 +100,14 @@ func (q *queue) isOverloaded(began time.Duration) bool {
 	state := q.latest()
 
 	// Among n random arrivals, a queue at its very limit reaches about √n without being overloaded.
-	chance := 2 * math.Sqrt(max(0, state.Arrived-q.arrivedBy(began)))
+	chance := 2 * math.Sqrt(max(0, state.Arrived-q.states.ArrivedBy(began)))
 	isLong := q.countOverdue(state, q.calmWait) > max(minExcess, chance)
 	return isLong && q.countOverdue(state, q.calmWait+maxExtraWait) > 0
 }
 
 // findBusyPeriod returns the first and the last state of the busy period around a time.
-func (q *queue) findBusyPeriod(within time.Duration) (first, last QueueState) {
-	middle := q.indexAt(within)
+func (q *queue) findBusyPeriod(within time.Duration) (first, last history.Sample) {
+	middle := q.states.IndexAt(within)
 
 	from := middle
 	for from > 0 && q.isBusy(q.states[from-1]) {
@@ -137,12 +115,12 @@ func (q *queue) findBusyPeriod(within time.Duration) (first, last QueueState) {
 	}
 
 	to := middle
-	for to+1 < len(q.states) && q.states[to+1].Waiting >= q.states[from].Waiting {
+	for to+1 < len(q.states) && q.states[to+1].Backlog >= q.states[from].Backlog {
 		to++
 	}
 
 	// Messages that are stuck would prolong the period by the time that the search has waited for them.
-	for to > middle && q.states[to-1].Waiting <= q.states[to].Waiting {
+	for to > middle && q.states[to-1].Backlog <= q.states[to].Backlog {
 		to--
 	}
 	return q.states[from], q.states[to]
@@ -157,7 +135,7 @@ func (q *queue) hasSettled(since time.Duration) bool {
 		patience = lingerTime // only the messages of others are in transit
 	}
 
-	isEmpty := state.Waiting <= q.stuck
+	isEmpty := state.Backlog <= q.stuck
 	return state.At >= since+q.delay && (isEmpty || state.At-q.lastChange(since) >= patience)
 }
 
@@ -166,10 +144,10 @@ func (q *queue) hasSettled(since time.Duration) bool {
 func (q *queue) lastChange(since time.Duration) time.Duration {
 	lowest, highest := 0.0, math.Inf(-1)
 	changed := since
-	for _, state := range q.states[q.indexAt(since):] {
-		if state.Waiting > highest || state.Waiting < lowest {
-			highest = max(highest, state.Waiting)
-			lowest = state.Waiting
+	for _, state := range q.states[q.states.IndexAt(since):] {
+		if state.Backlog > highest || state.Backlog < lowest {
+			highest = max(highest, state.Backlog)
+			lowest = state.Backlog
 			changed = max(changed, state.At)
 		}
 	}
@@ -184,19 +162,19 @@ func (q *queue) hasHung(loadBegan time.Duration) bool {
 		return false
 	}
 
-	first := q.states[q.indexAt(last.At-stuckAfter)]
-	hasWaited := first.Waiting >= 1 && first.At < last.At
+	first := q.states[q.states.IndexAt(last.At-stuckAfter)]
+	hasWaited := first.Backlog >= 1 && first.At < last.At
 	if q.filters { // the last messages may be unwanted, but not all of a phase
-		first = q.states[q.indexAt(loadBegan)]
+		first = q.states[q.states.IndexAt(loadBegan)]
 	}
 
-	served := (last.Arrived - last.Waiting) - (first.Arrived - first.Waiting)
+	served := (last.Arrived - last.Backlog) - (first.Arrived - first.Backlog)
 	return hasWaited && math.Round(served) == 0
 }
 
 // ignoreStuck makes later steps disregard the messages that have not left in a pause that began at a time.
 func (q *queue) ignoreStuck(since time.Duration) {
 	if state := q.latest(); state.At-q.lastChange(since) >= stuckAfter {
-		q.stuck = state.Waiting
+		q.stuck = state.Backlog
 	}
 }

@@ -65,7 +65,7 @@ func (s *stepper) readAt(at time.Duration) bool {
 	for _, q := range s.monitor.queues {
 		if q.isService && q.hasHung(s.loadBegan) {
 			s.load.Abort(i18n.Coded("search.hung", "consumer group %s has stopped consuming, and has a backlog of %s messages",
-				q.group, i18n.Count(int64(q.latest().Waiting))))
+				q.group, i18n.Count(int64(q.latest().Backlog))))
 			s.isStopped = true
 		}
 	}
