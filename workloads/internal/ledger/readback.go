@@ -48,6 +48,22 @@ func (l *Ledger) LastUnsubscribedDue() time.Time {
 	return time.UnixMilli(step * dueStepMillis)
 }
 
+// UnsubscribedDeferred returns, by producer number, the acknowledged delayed and transactional messages
+// that have no subscriber. Only a read shows that they have reached their topics.
+func (l *Ledger) UnsubscribedDeferred() []SequenceSet {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	deferred := make([]SequenceSet, len(l.accounts))
+	for producer, account := range l.accounts {
+		var immediate SequenceSet
+		addRanges(&immediate, account.unsubscribed.Minus(&account.deferred))
+		addRanges(&deferred[producer], account.unsubscribed.Minus(&immediate))
+	}
+
+	return deferred
+}
+
 // RecordReadBack compares the acknowledged and the received messages with those that are in the topics.
 func (l *Ledger) RecordReadBack(read *ReadBack) {
 	l.callMu.Lock()

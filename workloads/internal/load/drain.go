@@ -30,6 +30,7 @@ type drain struct {
 	events       *eventLog
 	deadLetters  *deadLetterPoller
 	offsets      *offsetWatcher
+	lossCheck    *lossCheck
 	readsBacklog bool // the run has a backlogReader
 	canReadBack  bool
 
@@ -103,6 +104,7 @@ func (d *drain) checkOver() bool {
 		d.settledSince = d.clock.Timestamp()
 	}
 	if d.hasSettled() {
+		d.lossCheck.awaitDeferred(d.timeout() - d.waited)
 		return true
 	}
 

@@ -152,14 +152,33 @@ func (c *lossCheck) readTopics(ctx context.Context) (*ledger.ReadBack, error) {
 		c.collector.out.showNotice(i18n.Sprintf("reading %s messages back, to check that none is lost", i18n.Count(total.Acked)))
 	}
 
+	return c.topics.Read(ctx, c.readLimit(), c.route.absentBrokers())
+}
+
+// awaitDeferred waits until the delayed and transactional messages without a subscriber are in their
+// topics. Their due times are only estimates: a commit is one-way, a proxy may discard it, and a busy
+// broker checks late. The drain calls this, because only a running producer can answer a check.
+func (c *lossCheck) awaitDeferred(timeout time.Duration) {
+	if !c.topics.CanRead() || c.layout.Plan.Search != nil { // a search does not look for these messages
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(c.clock.Context(), timeout)
+	defer cancel()
+	c.topics.Await(ctx, c.collector.ledger.UnsubscribedDeferred(), c.readLimit())
+}
+
+// readLimit returns how many bytes per second may be read.
+func (c *lossCheck) readLimit() rate.Limit {
 	limit := rate.Inf
 	if c.limitsRate {
+		total, _ := c.collector.ledger.Progress()
 		c.collector.view(func(a *accounting.Aggregator) {
 			limit = readback.RateOfLoad(total.Acked, a.AckedBytes(), c.clock.LoadEnd())
 		})
 	}
 
-	return c.topics.Read(ctx, limit, c.route.absentBrokers())
+	return limit
 }
 
 // attributeMissing attributes each missing message to the first fault or outage after which it was missing.

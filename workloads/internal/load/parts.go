@@ -214,6 +214,7 @@ func (co *coordinator) newDrain() *drain {
 		events:       co.events,
 		deadLetters:  co.deadLetters,
 		offsets:      co.offsets,
+		lossCheck:    co.newLossCheck(),
 		readsBacklog: co.backlogs != nil,
 		canReadBack:  co.topics.CanRead(),
 	}

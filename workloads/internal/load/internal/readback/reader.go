@@ -185,19 +185,12 @@ func (r *Reader) readAsAdmin(ctx context.Context, s *scan) error {
 // has made all its messages readable, so a first pass finds out how far it has come. A second pass reads what has become
 // readable meanwhile.
 func (r *Reader) readAsClient(ctx context.Context, s *scan) error {
-	readPass := func() error {
-		return r.forEachSentTopic(ctx, func(ctx context.Context, topic, reader string) error {
-			from := s.resumeFrom(topic, r.from[topic])
-			return r.cfg.Groups.Uncommitted(ctx, reader, topic, from, func(m *driver.Received) { s.addMessage(ctx, topic, m) })
-		})
-	}
-
-	if err := readPass(); err != nil {
+	if err := r.readFurther(ctx, s); err != nil {
 		return err
 	}
 
 	s.markDispatched()
-	return readPass()
+	return r.readFurther(ctx, s)
 }
 
 // checkRouted returns errUnrouted unless the brokers are back in the route. The messages of an absent broker would seem to

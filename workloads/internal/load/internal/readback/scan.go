@@ -71,7 +71,8 @@ func (s *scan) resumeFrom(topic string, first map[driver.Queue]int64) map[driver
 	defer s.mu.Unlock()
 
 	if s.next[topic] == nil {
-		s.next[topic] = maps.Clone(first)
+		s.next[topic] = map[driver.Queue]int64{}
+		maps.Copy(s.next[topic], first)
 	}
 	return maps.Clone(s.next[topic])
 }
@@ -84,4 +85,17 @@ func (s *scan) markDispatched() {
 	for _, byBroker := range s.latest {
 		s.read.Dispatched = append(s.read.Dispatched, maps.Clone(byBroker))
 	}
+}
+
+// hasFound reports whether the scan has all wanted messages, which are indexed by producer number.
+func (s *scan) hasFound(wanted []ledger.SequenceSet) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for producer := range wanted {
+		for range wanted[producer].Minus(&s.read.Found[producer]) {
+			return false
+		}
+	}
+	return true
 }
