@@ -1,9 +1,13 @@
 package session
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/resources"
 )
 
@@ -27,6 +31,38 @@ func TestOwnNames(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s belongs to run %q, want %q", name, got, want)
+		}
+	}
+}
+
+// fakeLeases gives the same response about every lease.
+type fakeLeases struct {
+	driver.Inventory
+	isLeased bool
+	err      error
+}
+
+func (fakeLeases) HoldLease(context.Context, string) func(context.Context) error {
+	return func(context.Context) error { return nil }
+}
+
+func (f fakeLeases) IsLeased(context.Context, string) (bool, error) { return f.isLeased, f.err }
+
+func TestWarningOfLeaseThatIsNotHeld(t *testing.T) {
+	t.Parallel()
+
+	cfg := &Config{resources: resources.Set{{Name: "the-lease", Purpose: resources.Lease}}}
+	for leases, wantWarning := range map[fakeLeases]bool{
+		{isLeased: true}:          false,
+		{isLeased: false}:         true,
+		{err: errors.New("busy")}: false,
+	} {
+		var warning i18n.Message
+		release := holdLease(t.Context(), cfg, leases, func(m i18n.Message) { warning = m })
+		release()
+
+		if strings.Contains(warning.Text, "the-lease") != wantWarning {
+			t.Errorf("%+v: warning %q", leases, warning.Text)
 		}
 	}
 }

@@ -74,6 +74,7 @@ type Session struct {
 	target  target
 	cluster profiles.Cluster
 	stop    func() error
+	locate  func(context.Context) (resources.Set, error) // locateResources, except in tests
 
 	exits  *exitWatcher      // set by Watch
 	timing map[string]string // set by Inspect; see load.Scope.Broker
@@ -87,6 +88,7 @@ type Session struct {
 func Open(ctx, abort context.Context, cfg Config) (*Session, error) {
 	cfg.resources = resources.List(cfg.Plan, cfg.Policy)
 	s := &Session{cfg: &cfg, target: newTarget(&cfg)}
+	s.locate = s.locateResources
 
 	var err error
 	if s.cluster, err = s.target.open(ctx, abort); err != nil {
@@ -103,7 +105,7 @@ func Open(ctx, abort context.Context, cfg Config) (*Session, error) {
 	if err := s.checkReachable(ctx); err != nil {
 		return nil, s.Close(err)
 	}
-	if cfg.resources, err = s.locateResources(ctx); err != nil {
+	if cfg.resources, err = s.locate(ctx); err != nil {
 		return nil, s.Close(s.explain(err))
 	}
 

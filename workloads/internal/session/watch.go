@@ -67,7 +67,7 @@ func (s *Session) watchDisks(ctx context.Context) error {
 func (s *Session) watchClusters(ctx context.Context) error {
 	for driver.Sleep(ctx, locateInterval) {
 		// While no name server responds, the clients learn of no new queues either.
-		if _, err := s.locateResources(ctx); errors.Is(err, resources.ErrOtherCluster) {
+		if _, err := s.locate(ctx); errors.Is(err, resources.ErrOtherCluster) {
 			return err
 		}
 	}

@@ -287,3 +287,25 @@ func TestSendAndDeliveryDoNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations; the delivery was right: %v", allocations, isRight)
 	}
 }
+
+func TestTraceTopicsAreSideEffects(t *testing.T) {
+	t.Parallel()
+
+	for _, c := range []struct {
+		client map[string]string
+		want   string
+	}{
+		{nil, ""},
+		{map[string]string{"enableTrace": "false"}, ""},
+		{map[string]string{"enableTrace": "TRUE"}, "RMQ_SYS_TRACE_TOPIC"},
+		{map[string]string{"enableMsgTrace": "true"}, "RMQ_SYS_TRACE_TOPIC"},
+		{map[string]string{"enableTrace": "true", "enableMsgTrace": "true"}, "RMQ_SYS_TRACE_TOPIC"},
+		{map[string]string{"enableTrace": "true", "traceTopic": "orders"}, "orders"},
+		{map[string]string{"traceTopic": "orders", "customizedTraceTopic": "audit"}, "orders audit"},
+	} {
+		capabilities, err := describe(driver.Options{Protocol: driver.Remoting, Client: c.client})
+		if got := strings.Join(capabilities.SideEffects.TraceTopics, " "); err != nil || got != c.want {
+			t.Errorf("%v: trace topics %q, want %q; error: %v", c.client, got, c.want, err)
+		}
+	}
+}
