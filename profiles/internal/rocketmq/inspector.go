@@ -22,6 +22,9 @@ const (
 	requestTimeout = 2 * time.Second
 	// nameServerTimeout is longer, because a run cannot start without the response. It is the timeout of mqadmin.
 	nameServerTimeout = 5 * time.Second
+	// runtimeInfoTimeout is that of `mqadmin brokerStatus`. Java's broker scans its timer wheel for this
+	// request, which can take seconds.
+	runtimeInfoTimeout = 5 * time.Second
 )
 
 // inspector implements target.Inspector with administrative requests.
@@ -193,8 +196,7 @@ func (v *inspector) FetchOffsets(ctx context.Context, r *target.Roles) {
 }
 
 func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, capacity float64, err error) {
-	// Java's broker scans its timer wheel for this request, which can take seconds.
-	info, err := v.clientWithTimeout(address, nameServerTimeout).RuntimeInfo(ctx)
+	info, err := v.clientWithTimeout(address, runtimeInfoTimeout).RuntimeInfo(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
