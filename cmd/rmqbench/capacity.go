@@ -219,7 +219,7 @@ func (s *state) dryRunSearch(search *capacity.Search, config capacity.Config) er
 		"Its loads take at most %s.\n%sNothing was started.\n",
 		describeTarget(search.Job()), thresholds, locale.Rate(outline.FirstRate), limit,
 		outline.Hold.Round(time.Second), config.MaxTime,
-		i18n.Sprintf("%s%s", unboundedNote(search.Job().Plan), asLines(describeEffects(search.Job()))))
+		i18n.Sprintf("%s%s", unboundedNote(search.Job().Plan), asLines(describeEffects(search.Job(), search.Resources()))))
 }
 
 // stepPrinter is the capacity.Listener that prints the progress of a search.

@@ -162,7 +162,10 @@ func TestCapacityDryRun(t *testing.T) {
 	} {
 		stdout, stderr, code := execute(t, "capacity", "flashsale", "--threshold", "lost==0", "--max-rate", most, "--out", out,
 			"--dry-run")
-		for _, want := range []string{"go-single", "by wire", "Thresholds: lost == 0", begins, "for 50s", "Nothing was started."} {
+		for _, want := range []string{
+			"go-single", "by wire", "Thresholds: lost == 0", begins, "for 50s",
+			"-RUNID: create", "Nothing was started.",
+		} {
 			if code != exitOK || !strings.Contains(stdout, want) {
 				t.Errorf("exit code %d, lacks %q: %s%s", code, want, stdout, stderr)
 			}

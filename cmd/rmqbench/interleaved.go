@@ -98,7 +98,7 @@ func (t *interleavedSeries) dryRun() error {
 
 		list.Printf("  %d  %s, into %s\n", i+1, variant, filepath.Join(t.out, j.Options.Out))
 
-		for _, line := range describeEffects(j) {
+		for _, line := range describeEffects(j, j.Resources()) {
 			list.Printf("     %s\n", line)
 		}
 	}

@@ -249,7 +249,7 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 		lines = append(lines, i18n.Sprintf("Generators: %d (%s)", f.fleet.generators, f.fleet.on))
 	}
 
-	lines = slices.Concat(lines, describeResources(j), describeCommands(j), j.Warnings)
+	lines = slices.Concat(lines, describeResources(j, j.Resources()), describeCommands(j), j.Warnings)
 	if j.Unchecked != nil {
 		lines = append(lines, i18n.MessageOf(j.Unchecked))
 	}
@@ -314,8 +314,8 @@ func describeRunningCluster(profile i18n.Message, j *runner.Job) i18n.Message {
 }
 
 // describeResources lists what a job touches on its cluster, and which safeguards it lacks there.
-func describeResources(j *runner.Job) []i18n.Message {
-	return append(j.Resources().Describe(), j.MissingSafeguards()...)
+func describeResources(j *runner.Job, touched runner.Resources) []i18n.Message {
+	return append(touched.Describe(), j.MissingSafeguards()...)
 }
 
 // describeCommands lists what a job may run besides its nodes. The options of a JVM can load code and run commands.
@@ -352,6 +352,6 @@ func javaOptions(p *profiles.Profile) string {
 }
 
 // describeEffects lists, for a dry run, what a job touches, the files that it reads and the commands that it may run.
-func describeEffects(j *runner.Job) []i18n.Message {
-	return slices.Concat(describeResources(j), j.Plan.DescribeFiles(), describeCommands(j), j.Warnings)
+func describeEffects(j *runner.Job, touched runner.Resources) []i18n.Message {
+	return slices.Concat(describeResources(j, touched), j.Plan.DescribeFiles(), describeCommands(j), j.Warnings)
 }

@@ -105,6 +105,9 @@ func prepareWithLightestDriver(ctx context.Context, o runner.Options) (*runner.J
 // Job returns the run of the workload as written.
 func (s *Search) Job() *runner.Job { return s.job }
 
+// Resources returns what each run of the search touches.
+func (s *Search) Resources() runner.Resources { return s.nodes.Resources(s.job) }
+
 // Dir returns the directory of the search. The default one is chosen by Run.
 func (s *Search) Dir() string { return s.dir }
 

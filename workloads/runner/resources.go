@@ -15,8 +15,18 @@ type Resources = resources.Set
 
 // Resources returns what a run of the job will touch. It does not ask the target, so it knows only
 // the cluster that the user has named. In names, RUNID stands for the ID of the run.
-func (j *Job) Resources() Resources {
-	policy := j.policy()
+func (j *Job) Resources() Resources { return j.listResources(j.policy()) }
+
+// Resources is Job.Resources for a run on these nodes.
+func (*SharedNodes) Resources(j *Job) Resources { return j.listResources(onSharedNodes(j.policy())) }
+
+// onSharedNodes isolates a run from the others that use the same started nodes.
+func onSharedNodes(policy resources.Policy) resources.Policy {
+	policy.Isolate = policy.Isolate || !policy.External
+	return policy
+}
+
+func (j *Job) listResources(policy resources.Policy) Resources {
 	policy.RunID = "RUNID"
 	return resources.List(j.Plan, policy)
 }

@@ -233,7 +233,9 @@ func (r *run) sessionConfig() session.Config {
 
 	policy := j.policy()
 	policy.RunID = session.NewRunID(r.record.Started, r.suffix)
-	policy.Isolate = policy.Isolate || (r.shared != nil && !policy.External) // the nodes outlive the run
+	if r.shared != nil {
+		policy = onSharedNodes(policy)
+	}
 
 	return session.Config{
 		Plan:     j.Plan,
