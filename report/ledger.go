@@ -14,7 +14,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	section := &doc.Section{ID: "ledger", Title: l.Sprintf("Ledger"), Brief: true, Charts: []string{"order"}}
 	if rec.Recovered && sum.Sent == 0 && !sum.ConsumesOnly {
 		section.Lead = []string{
-			l.Sprintf("The generator was killed before it saved its ledger, so the outcome of the messages is not known."),
+			l.Sprintf("The run ended before it saved its ledger, so the outcome of the messages is not known."),
 		}
 		return section
 	}

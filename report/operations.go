@@ -319,7 +319,7 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	belongs := l.Sprintf("Counts and latencies refer to the messages that were due in a phase. Acked/s is the " +
 		"throughput: the acknowledgements received during the phase, divided by its length.")
 	if rec.Recovered {
-		belongs = l.Sprintf("The summary was lost with the generator. These results come from the timeline and the " +
+		belongs = l.Sprintf("The run ended before it saved its summary. These results come from the timeline and the " +
 			"histogram logs, which count a message in the phase in which its response arrived.")
 	}
 

@@ -158,7 +158,7 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	case sum.ConsumesOnly:
 		return gapsHeadline(l, &sum)
 	case rec.Recovered && sum.Sent == 0:
-		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was lost with the generator")}
+		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the run ended before it saved its ledger")}
 	case rec.Recovered:
 		return doc.Headline{
 			Label: label,

@@ -48,6 +48,8 @@ type Capacity struct {
 	SendsOnly bool         `json:"sendsOnly,omitempty"` // as in Verdict
 	// Abort says which threshold with abortOnFail has stopped a run, and with it the search.
 	Abort i18n.Message `json:"abort,omitzero"`
+	// Problem says why the latest run ended during its load, if that has left the search incomplete.
+	Problem i18n.Message `json:"problem,omitzero"`
 
 	// These follow from the fields above.
 	Result CapacityResult `json:"result"`

@@ -34,8 +34,11 @@ func newAnswer(l locale.Language, c *results.Capacity) answer {
 		advice := l.Sprintf("If the load was the cause, search again with a lower `--max-rate`.")
 		return answer{results.Invalid, "✗", l.Sprintf("Stopped"), l.Paragraph(cause, advice)}
 	case verdict == results.ResultIncomplete:
-		sentence := l.Paragraph(l.Sprintf("The search did not finish."), a.sentence)
-		return answer{results.Incomplete, "…", l.Sprintf("Incomplete"), sentence}
+		cause := l.Sprintf("The search did not finish.")
+		if !c.Problem.IsZero() {
+			cause = l.Sprintf("The search did not finish: %s.", l.Message(c.Problem))
+		}
+		return answer{results.Incomplete, "…", l.Sprintf("Incomplete"), l.Paragraph(cause, a.sentence)}
 	case verdict == results.ResultInvalid:
 		a.words = l.Sprintf("Not measured")
 	case verdict == results.ResultFail:

@@ -149,6 +149,15 @@ var outcomes = map[string]struct {
 		status: results.Incomplete,
 		want:   []string{"The search did not finish"},
 	},
+	"hung application": {
+		change: func(c *results.Capacity) {
+			c.Finished = time.Time{}
+			c.Problem = i18n.Coded("search.hung", "consumer group %s has stopped consuming, and has a backlog of %s messages",
+				"warehouse", i18n.Count(3000))
+		},
+		status: results.Incomplete,
+		want:   []string{"The search did not finish: consumer group warehouse has stopped consuming"},
+	},
 	"empty": {
 		change: func(c *results.Capacity) { *c = results.Capacity{} },
 		status: results.Incomplete,

@@ -85,6 +85,7 @@ func (s *Search) runStages(ctx context.Context) error {
 
 		s.record.Finished = time.Time{}
 		s.record.Abort = i18n.None
+		s.record.Problem = i18n.None
 		if err := stage.run(ctx); err != nil {
 			return err
 		}
@@ -348,7 +349,9 @@ func (s *Search) execute(ctx context.Context, job *runner.Job) (*results.Record,
 	case rec == nil:
 		return nil, nil, problem
 	}
-	return nil, nil, cmp.Or(problem, rec.Run.Verdict.Cause().Err())
+
+	s.record.Problem = rec.Run.Verdict.Cause()
+	return nil, nil, cmp.Or(problem, s.record.Problem.Err())
 }
 
 // hasReachedEnd reports whether a run says something about its rates. One that limits.abortAfter has stopped does.

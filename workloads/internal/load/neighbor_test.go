@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"rmqbench/results"
@@ -74,4 +75,57 @@ limits: {interval: 10s}`
 			})
 		})
 	}
+}
+
+func TestNeighborThatIsAlreadyBehind(t *testing.T) {
+	t.Parallel()
+
+	for threshold, wantRefusal := range map[string]bool{
+		"warehouse.lag.max <= 100, abortOnFail: true":                     true,
+		"first.warehouse.lag.max <= 100, abortOnFail: true":               true,
+		"second.warehouse.lag.max <= 100, abortOnFail: true":              false,
+		"warehouse.lag.max <= 101, abortOnFail: true":                     false,
+		"warehouse.lag.max <= 100, abortOnFail: true, delayAbortEval: 1s": false,
+		"warehouse.lag.max <= 100":                                        false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			tg := newTarget()
+			cfg := configOf(tg, parsePlan(t, `
+topics: {loadtest: , orders: }
+producers: {p: {topic: loadtest}}
+watch: {warehouse: {topic: orders}}
+phases: {first: {duration: 2s, arrivals: 10/s}, second: {duration: 2s, arrivals: 10/s}}
+thresholds: [{threshold: `+threshold+`}]`))
+			cfg.Admin = &troubledNeighbor{fakeAdmin: fakeAdmin{t: tg}, from: time.Now(), lag: 101}
+
+			_, err := Run(t.Context(), cfg)
+			isRefused := err != nil && strings.Contains(err.Error(), "already has a lag of 101")
+			if sent := len(tg.storedMessages()); isRefused != wantRefusal || isRefused != (sent == 0) {
+				t.Errorf("%s: %d messages were sent; error: %v", threshold, sent, err)
+			}
+		})
+	}
+}
+
+func TestRunStopsForLagOfOwnGroup(t *testing.T) {
+	t.Parallel()
+
+	tg := newTarget()
+	cfg := configOf(tg, parsePlan(t, `
+topics: {loadtest: }
+consumers: {billing: }
+phases: {load: {duration: 30s, arrivals: 10/s}}
+thresholds: [{threshold: billing.lag.max <= 50, abortOnFail: true}]`))
+	tg.plant = func(*driver.Message) anomaly {
+		tg.lagging++
+		return withhold
+	}
+
+	run(t, cfg, tg, func(r *results.Run) {
+		reasons := strings.Join(results.Texts(r.Verdict.Reasons), "; ")
+		isInTime := r.Ledger.Sent > 50 && r.Ledger.Sent <= 71 // 2 s after the 51st message
+		if r.Result() != results.ResultFail || !strings.Contains(reasons, "abortOnFail") || !isInTime {
+			t.Errorf("%s after %d messages: %s", r.Result(), r.Ledger.Sent, reasons)
+		}
+	})
 }

@@ -132,6 +132,7 @@ func (co *coordinator) createTopics(ctx context.Context) error {
 }
 
 // checkTopicsExist must precede every send, because a broker with autoCreateTopicEnable would create a missing topic.
+// The session's lookup of clusters cannot replace it: that lookup precedes awaitTarget, and tolerates errors.
 func (co *coordinator) checkTopicsExist(ctx context.Context) error {
 	if co.admin.brokers == nil {
 		return nil

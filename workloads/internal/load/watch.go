@@ -171,6 +171,23 @@ func (w *offsetWatcher) beginReading(ctx context.Context) error {
 	}
 
 	w.awaitCommits(ctx)
+	return w.checkInitialLags()
+}
+
+// checkInitialLags refuses a load that a watched group's lag would stop at once. Such a run would
+// measure nothing, and would fail for a lag that it has not caused.
+func (w *offsetWatcher) checkInitialLags() error {
+	plan := w.layout.Plan
+	for g, tracker := range w.watched {
+		for _, t := range plan.Thresholds {
+			appliesAtOnce := t.DelayAbortEval == 0 && (t.Phase == "" || t.Phase == plan.Phases[0].Name)
+			if appliesAtOnce && t.AbortsOnLagOf(g.name) && !t.Holds(float64(tracker.Lag())) {
+				return i18n.Errorf("consumer group %s already has a lag of %s, which misses %s (abortOnFail): "+
+					"try again when the application has caught up, or raise the limit",
+					g.onTarget, i18n.Count(tracker.Lag()), t.Text)
+			}
+		}
+	}
 	return nil
 }
 
