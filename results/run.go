@@ -214,7 +214,7 @@ type Threshold struct {
 	// Passed means that the threshold is proven, and Open that it is unknown. With neither, the threshold is refuted.
 	Passed bool `json:"passed"`
 	Open   bool `json:"open,omitempty"`
-	// Blame says whose fault a refuted threshold is: target, client, application or generator.
+	// Blame says whose fault a refuted threshold is: target, client, application, neighbor or generator.
 	Blame Party `json:"blame,omitempty"`
 	// Operation and Phase say what a refuted threshold on an operation limits. Phase is empty for the whole run.
 	Operation string `json:"operation,omitempty"`

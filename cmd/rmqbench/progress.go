@@ -55,9 +55,21 @@ func (p *runPrinter) RunEnded(r runner.Result) {
 			p.s.bugs.Catch(func() { p.s.saveReport(rec) }) // a series can go on without the page
 		}
 		p.last = worseOutcome(errors.Join(r.Err, p.printResult(rec, r.Kept)), verdictError(&rec.Run))
+		if !r.Kept && (p.silent || p.brief || p.flags.repeat > 1) {
+			p.noteLeftovers(&rec.Run)
+		}
 	}
 
 	p.worst = worseOutcome(p.worst, p.last)
+}
+
+// noteLeftovers says what a run has left on its cluster. It is for the runs whose summary is not shown.
+func (p *runPrinter) noteLeftovers(run *results.Run) {
+	for _, reason := range run.Verdict.Reasons {
+		if reason.Code == "cleanup.failed" || reason.Code == "cleanup.heldPulls" {
+			p.Note(reason)
+		}
+	}
 }
 
 func (p *runPrinter) printResult(rec *results.Record, kept bool) error {
