@@ -10,7 +10,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/clock"
@@ -138,7 +137,7 @@ func TestClockSteps(t *testing.T) {
 	}
 
 	plan := simplePlan(1, time.Second)
-	c := &analysis.Measurement{Case: judge.Case{Plan: plan, Run: new(results.Run)}, Judge: judge.New(&history.Setup{Plan: plan})}
+	c := &judge.Measurement{Case: judge.Case{Plan: plan, Run: new(results.Run)}, Judge: judge.New(&history.Setup{Plan: plan})}
 	c.Generators = []history.GeneratorHealth{{ClockStep: steps.Largest}}
 	c.Conclude()
 	if v := c.Run.Verdict; v.Status != results.Invalid || !strings.Contains(v.Reasons[0].Text, "stepped by up to 3s") {

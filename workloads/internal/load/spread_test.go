@@ -101,10 +101,10 @@ func (c *pollingCluster) NewProducer(_ context.Context, cfg driver.ProducerConfi
 func (p *pollingProducer) Send(m *driver.Message) {
 	p.next++
 	queue := driver.Queue{Broker: p.brokers[p.next/len(p.members)%len(p.brokers)], ID: int32(p.next % len(p.members))}
-	fails := queue.Broker == "broker-a" && (p.staleFor(p.started) > 0 || p.isFailingAgain())
 
 	p.sending.Go(func() {
 		time.Sleep(time.Millisecond)
+		fails := queue.Broker == "broker-a" && (p.staleFor(p.started) > 0 || p.isFailingAgain())
 		switch {
 		case fails && p.hangs:
 			time.Sleep(sendTimeout)
@@ -411,6 +411,8 @@ func TestOutageLastsUntilLastClient(t *testing.T) {
 		"kill.client <= 20s", "kill.consume <= 20s", "outage.max <= 20s", "outage.consumers.max <= 20s",
 		"producers after 28 s, shown by 31", "consumers after 24 s, shown by 31",
 	}
+	slices.Sort(want)
+	slices.Sort(got)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

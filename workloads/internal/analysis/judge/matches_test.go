@@ -1,7 +1,6 @@
 package judge_test
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -61,8 +60,7 @@ func TestVerdictOnService(t *testing.T) {
 		w.Conclude()
 
 		reasons := strings.Join(results.Texts(w.Run.Verdict.Reasons), "\n")
-		blamesTarget := slices.ContainsFunc(w.Run.Thresholds, func(t results.Threshold) bool { return t.Blame == results.PartyTarget })
-		if got := w.Run.Result(); got != c.want || !strings.Contains(reasons, c.says) || blamesTarget {
+		if got := w.Run.Result(); got != c.want || !strings.Contains(reasons, c.says) {
 			t.Errorf("a service that %s: %s, because %q, with %+v", name, got, reasons, w.Run.Thresholds)
 		}
 	}

@@ -106,7 +106,7 @@ func TestPlannedFaults(t *testing.T) {
 			happens: func(w *world) {
 				killA(w, 1, 4)
 				killA(w, 3, 7)
-				w.fault(noBroker, 6, 9)
+				w.fault(noBroker, 6, 8)
 				w.staysDown(brokerA, 1)
 			},
 			want: fail, says: lines{brokerAIsDown, tooManyErrors},

@@ -88,21 +88,24 @@ func (f *Finder) limitOf(path history.Path) time.Duration {
 	return stallLimit
 }
 
-// relateToFaults reports whether the path of a gap has made no progress since something happened to
-// its broker, and whether the gap also began within the stall limit of that.
+// relateToFaults reports whether the path of a gap has made no progress since something happened to its
+// broker. The gap is at that fault if it also began within the stall limit. A node may take a while to
+// stop, so a series of failures is at a fault for as long as that lasts.
 func (f *Finder) relateToFaults(g gap) (followsFault, isAtFault bool) {
 	// Responses that were on their way may arrive just after a fault.
 	silence := period{g.span.LastProgress - history.Resolution, g.to}
 
 	for i := range f.events {
 		event := &f.events[i]
-		if !silence.overlaps(period{event.NotBefore, event.From}) || event.Kind == history.GroupStep || event.IsOffPath {
-			continue
-		}
+		isOfBroker := event.Broker == "" || g.span.Broker == "" || event.Broker == g.span.Broker
 
-		if event.Broker == "" || g.span.Broker == "" || event.Broker == g.span.Broker {
+		switch {
+		case event.Kind == history.GroupStep, event.IsOffPath, !isOfBroker:
+		case silence.overlaps(period{event.NotBefore, event.From}):
 			followsFault = true
 			isAtFault = isAtFault || g.from-event.From < stallLimit
+		case g.span.Failed >= minPathFailures && g.overlaps(period{event.From, event.To}):
+			isAtFault = true
 		}
 	}
 	return followsFault, isAtFault

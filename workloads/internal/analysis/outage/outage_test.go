@@ -130,7 +130,9 @@ func TestGapsOfProducers(t *testing.T) {
 		"a short gap":                            {reject(4*sec, 4300*ms), "", ""},
 		"a short gap at a fault":                 {reject(4*sec, 4060*ms), "a", "a 4.0+0.1"},
 		"a short gap at another broker's fault":  {reject(4*sec, 4300*ms), "b", ""},
-		"a short gap long after a fault began":   {reject(8*sec, 8300*ms), "a", ""},
+		"a node that stops slowly":               {reject(8*sec, 8300*ms), "a", "a 8.0+0.3"},
+		"a few errors during a fault":            {reject(8*sec, 8050*ms), "a", ""},
+		"a short gap after a fault":              {reject(38*sec, 38300*ms), "a", ""},
 	} {
 		f := newTestFinder()
 		if tt.faultOf != "" {

@@ -9,7 +9,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/layout"
@@ -51,7 +50,7 @@ func (w judgedWindows) end(at time.Duration, last bool) {
 }
 
 func (w judgedWindows) result(threshold int) results.Threshold {
-	m := analysis.Measurement{Case: judge.Case{Plan: w.plan, Run: new(results.Run), Samples: w.Samples}, Judge: w.judge}
+	m := judge.Measurement{Case: judge.Case{Plan: w.plan, Run: new(results.Run), Samples: w.Samples}, Judge: w.judge}
 	m.Conclude()
 	return m.Run.Thresholds[threshold]
 }
