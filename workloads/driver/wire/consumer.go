@@ -81,9 +81,20 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 		c.workers.Go(c.runWorker)
 	}
 
-	c.nameServers.watchers.add(c.topics[0], c.needRebalance)
+	for _, topic := range c.watchedTopics() {
+		c.nameServers.watchers.add(topic, c.needRebalance)
+	}
+
 	c.maintainer.Go(c.maintain)
 	return c, nil
+}
+
+// watchedTopics returns the topics whose routes each rebalance looks up. The first topic of a count stands for the others.
+func (c *consumer) watchedTopics() []string {
+	if c.retryTopic == "" {
+		return c.topics[:1]
+	}
+	return []string{c.topics[0], c.retryTopic}
 }
 
 // joinGroup looks up the routes, and registers the member and its subscription with the brokers.
@@ -292,7 +303,10 @@ func (c *consumer) Close(ctx context.Context) error {
 	c.cancel()
 	c.mu.Unlock()
 
-	c.nameServers.watchers.remove(c.topics[0], c.needRebalance)
+	for _, topic := range c.watchedTopics() {
+		c.nameServers.watchers.remove(topic, c.needRebalance)
+	}
+
 	finished := make(chan struct{})
 	go func() {
 		c.workers.Wait()

@@ -35,7 +35,6 @@ type route struct {
 
 	replicas map[string]replicaSet // by broker name
 	brokers  []string              // masters and slaves
-	masters  []string              // masters with a writable queue
 }
 
 func newRoute(topic string, data *protocol.TopicRouteData) *route {
@@ -49,12 +48,6 @@ func newRoute(topic string, data *protocol.TopicRouteData) *route {
 		r.addQueues(topic, q)
 	}
 
-	for _, q := range r.writable {
-		r.masters = append(r.masters, q.Addr)
-	}
-
-	slices.Sort(r.masters)
-	r.masters = slices.Compact(r.masters)
 	slices.Sort(r.brokers)
 	r.brokers = slices.Compact(r.brokers)
 	slices.SortFunc(r.writable, compareQueues)
@@ -101,12 +94,15 @@ const masterAbsenceLimit = time.Minute
 // errNoMaster means that some queues of a topic currently have no master.
 var errNoMaster = i18n.Errorf("a broker of the topic has no master")
 
-// routeWatchers notifies all clients of a driver as soon as one of them sees that the masters of a topic have
+// routeWatchers notifies all clients of a driver as soon as one of them sees that the route of a topic has
 // changed. Java's clients refresh routes every 30 s, which would dominate a failover. Reacting at once lets
 // this driver measure only the time that the brokers need.
+//
+// Every change counts, also one of a read-only broker. Each member of a group computes its share from its own copy of
+// the route, so some queues have no owner for as long as these copies differ.
 type routeWatchers struct {
 	mu       sync.Mutex
-	masters  map[string]string            // by topic
+	routes   map[string]*route            // the latest, by topic
 	channels map[string][]chan<- struct{} // by topic
 }
 
@@ -115,7 +111,7 @@ func (w *routeWatchers) add(topic string, c chan<- struct{}) {
 	defer w.mu.Unlock()
 	if w.channels == nil {
 		w.channels = map[string][]chan<- struct{}{}
-		w.masters = map[string]string{}
+		w.routes = map[string]*route{}
 	}
 	w.channels[topic] = append(w.channels[topic], c)
 }
@@ -126,17 +122,17 @@ func (w *routeWatchers) remove(topic string, c chan<- struct{}) {
 	w.channels[topic] = slices.DeleteFunc(w.channels[topic], func(other chan<- struct{}) bool { return other == c })
 }
 
-// observe notifies the watchers of topic if the masters in r differ from the last ones.
+// observe notifies the watchers of topic if r differs from its last route.
 func (w *routeWatchers) observe(topic string, r *route) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	masters := strings.Join(r.masters, ";")
-	if len(w.channels[topic]) == 0 || w.masters[topic] == masters {
+	last := w.routes[topic]
+	if len(w.channels[topic]) == 0 || (last != nil && last.equal(r)) {
 		return
 	}
 
-	w.masters[topic] = masters
+	w.routes[topic] = r
 
 	for _, c := range w.channels[topic] {
 		driver.Notify(c)
