@@ -69,7 +69,7 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	add(flows != nil, flowConclusion)
 	add(watched != nil, keepingUpConclusion)
 	add(stopped, backlogConclusion)
-	add(run.Coverage("", results.KindOutOfOrder) == results.Checked, orderConclusion)
+	add(run.Count("", results.KindOutOfOrder).IsKnown(), orderConclusion)
 	add(faulted && !leads, outageConclusion)
 	add(closedLoop != nil, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)

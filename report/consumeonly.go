@@ -45,9 +45,9 @@ func gapsHeadline(l locale.Language, sum *results.Ledger) Headline {
 		Note:  l.Sprintf("needs the messages of another rmqbench run, and a group without a filter"),
 	}
 
-	if sum.Gaps != nil {
-		h.Value = locale.Count(*sum.Gaps)
-		h.Bad = *sum.Gaps > 0
+	if gaps, ok := sum.Gaps.Get(); ok {
+		h.Value = locale.Count(gaps)
+		h.Bad = gaps > 0
 		h.Note = l.Sprintf("among %s received", locale.Count(sum.Identified))
 	}
 

@@ -183,9 +183,9 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 		if labelsOutage(run, f, results.Producers) {
 			continue
 		}
-		if bad := f.MissingCount > 0 || len(f.Open) > 0 || f.Action == results.Died; bad || len(run.Faults) > 1 {
+		if bad := f.MissingCount.IsPositive() || len(f.Open) > 0 || f.Action == results.Died; bad || len(run.Faults) > 1 {
 			table.AddIf(bad, present.FaultName(l, f), doc.Millis(f.AtMillis), gapCell(f, results.GapClient),
-				gapCell(f, results.GapConsume), missingCell(f))
+				gapCell(f, results.GapConsume), missingCell(l, f))
 		}
 	}
 

@@ -101,7 +101,7 @@ func crowded(status results.Status, thresholds int, passed func(int) bool) *resu
 	}
 
 	run.Verdict.AddReasons(i18n.Message{Text: strings.Repeat("a long reason ", 200)})
-	run.Faults[28].MissingCount = 4321
+	run.Faults[28].MissingCount = results.Counted(4321)
 	return rec
 }
 

@@ -40,9 +40,9 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
-		gaps.AddIf(f.MissingCount > 0, present.FaultName(l, f), cmp.Or(locale.Clean(f.Node), locale.None), doc.Millis(f.AtMillis),
+		gaps.AddIf(f.MissingCount.IsPositive(), present.FaultName(l, f), cmp.Or(locale.Clean(f.Node), locale.None), doc.Millis(f.AtMillis),
 			gapCell(f, results.GapServer), gapCell(f, results.GapRead), gapCell(f, results.GapClient), gapCell(f,
-				results.GapConsume), missingCell(f))
+				results.GapConsume), missingCell(l, f))
 
 		if producersWaited(f) && hasShares(f, results.GapClient) {
 			row := []any{present.FaultName(l, f)}
@@ -99,8 +99,11 @@ func gapCell(f *results.Fault, part string) doc.Cell {
 	return doc.Micros(ms * 1000)
 }
 
-func missingCell(f *results.Fault) doc.Cell {
-	return doc.Count(f.MissingCount).If(!f.Unread && (f.Observed() || f.MissingCount != 0))
+func missingCell(l locale.Language, f *results.Fault) doc.Cell {
+	if f.Observed() && !f.MissingCount.IsKnown() {
+		return doc.Plain(l.Sprintf("not known"))
+	}
+	return doc.CountIfKnown(f.MissingCount)
 }
 
 func producersWaited(f *results.Fault) bool { return f.Gap[results.GapClient] > 0 }
@@ -173,13 +176,13 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 			what, gapCell(f, results.GapClient)))
 	}
 
-	switch f.MissingCount {
-	case 0:
-	case 1:
+	switch missing, isKnown := f.MissingCount.Get(); {
+	case !isKnown, missing == 0:
+	case missing == 1:
 		text = append(text, l.Sprintf("1 message was acknowledged before the fault and missing afterwards."))
 	default:
 		text = append(text,
-			l.Sprintf("%s messages were acknowledged before the fault and missing afterwards.", locale.Count(f.MissingCount)))
+			l.Sprintf("%s messages were acknowledged before the fault and missing afterwards.", locale.Count(missing)))
 	}
 
 	return append([]string{l.Paragraph(text...)}, l.Sentences(f.Notes)...)

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"rmqbench/report/internal/doc"
-	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )
@@ -42,7 +41,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 			shown = slices.Contains(results.ConsumerOnlyCounts, r.metric)
 		}
 		if shown || n > 0 {
-			table.AddIf(r.violation && n > 0 && recordCoverage(rec, "", r.metric) == results.Checked, r.name,
+			table.AddIf(r.violation && hasViolations(rec, "", r.metric), r.name,
 				ledgerCell(l, rec, "", r.metric), doc.Prose(r.meaning))
 		}
 	}
@@ -53,7 +52,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	}
 
 	// If the deliveries came without offsets, no consistency check was made.
-	if sum.Sent > 0 && (sum.Received == 0 || sum.OffsetConflicts != nil) {
+	if sum.Sent > 0 && (sum.Received == 0 || sum.OffsetConflicts.IsKnown()) {
 		section.Tables = append(section.Tables, consistencyTable(l, &rec.Run))
 	}
 	if len(sum.Violations) > 0 {
@@ -62,29 +61,28 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	return section
 }
 
-// recordCoverage is results.Run.Coverage for a record, whose ledger may be older than the end of its run.
-func recordCoverage(rec *results.Record, group, metric string) results.Coverage {
-	if rec.Recovered && metric == "lost" && rec.Run.HasConsumers() {
-		return results.NotKnown
-	}
-	return rec.Run.Coverage(group, metric)
+// isLossOutdated reports whether a count is that of the lost messages in a ledger that is older than the end of its run.
+func isLossOutdated(rec *results.Record, metric string) bool {
+	return rec.Recovered && metric == results.KindLost && rec.Run.HasConsumers()
+}
+
+// hasViolations reports whether a count of the ledger is known to be above 0.
+func hasViolations(rec *results.Record, group, metric string) bool {
+	return rec.Run.Count(group, metric).IsPositive() && !isLossOutdated(rec, metric)
 }
 
 // ledgerCell formats a count of the ledger, or says why there is none.
 func ledgerCell(l locale.Language, rec *results.Record, group, metric string) doc.Cell {
-	if rec.Run.NeedsAdmin(metric) {
+	count := rec.Run.Count(group, metric)
+	switch {
+	case rec.Run.NeedsAdmin(metric):
 		return doc.Plain(l.Sprintf("not measured"))
-	}
-
-	switch recordCoverage(rec, group, metric) {
-	case results.NotChecked:
-		return doc.Plain(l.Sprintf("not checked"))
-	case results.NotKnown:
+	case isLossOutdated(rec, metric), count.WasAttempted() && !count.IsKnown():
 		return doc.Plain(l.Sprintf("not known"))
+	case !count.IsKnown():
+		return doc.Plain(l.Sprintf("not checked"))
 	}
-
-	n, _ := rec.Run.Ledger.Value(group, metric)
-	return doc.Count(n)
+	return doc.CountIfKnown(count)
 }
 
 // ledgerRow defines a row of the ledger table. Unless always is set, it is omitted when zero.
@@ -126,7 +124,7 @@ func ledgerRows(l locale.Language) []ledgerRow {
 		{l.Sprintf("Out of order"), "outOfOrder", true, true, l.Sprintf("per key, if the workload requires order")},
 		{l.Sprintf("Not replayed"), "notReplayed", false, true, l.Sprintf("not delivered again after the group was rewound")},
 		{l.Sprintf("Early"), "early", false, true, l.Sprintf("delivered before they were due")},
-		{l.Sprintf("Visible"), "visible", false, true, l.Sprintf("rolled back, but received")},
+		{l.Sprintf("Visible"), "visible", false, true, l.Sprintf("rolled back, but received or found in a topic")},
 		{l.Sprintf("Corrupt"), "corrupt", true, true, l.Sprintf("not as they were sent")},
 		{l.Sprintf("Misrouted"), results.KindMisrouted, false, true,
 			l.Sprintf("delivered to a group that does not subscribe to them")},
@@ -177,12 +175,12 @@ func consistencyTable(l locale.Language, run *results.Run) doc.Table {
 		{results.KindDisappeared, l.Sprintf("Disappeared"), l.Sprintf("received, and in no queue after the run"),
 			l.Sprintf("needs a read-back: after faults, or with a threshold on `disappeared`")},
 	} {
-		n := sum.Count(c.check)
+		n, isKnown := sum.Count(c.check).Get()
 		if run.NeedsAdmin(c.check) {
 			table.Add(c.name, l.Sprintf("not measured"), doc.Prose(l.Sprintf("needs admin rights")))
 			continue
 		}
-		if n == nil {
+		if !isKnown {
 			table.Add(c.name, l.Sprintf("not checked"), doc.Prose(c.needs))
 			continue
 		}
@@ -190,7 +188,7 @@ func consistencyTable(l locale.Language, run *results.Run) doc.Table {
 			c.meaning = l.Sprintf("%s; not checked for %s", c.meaning, l.List(groups))
 		}
 
-		table.AddIf(*n > 0, c.name, doc.Count(*n), doc.Prose(c.meaning))
+		table.AddIf(n > 0, c.name, doc.Count(n), doc.Prose(c.meaning))
 	}
 
 	return table
@@ -199,7 +197,7 @@ func consistencyTable(l locale.Language, run *results.Run) doc.Table {
 // uncheckedGroups names the groups without a check that other groups had.
 func uncheckedGroups(all []results.GroupLedger, check string) (names []string) {
 	for i := range all {
-		if all[i].Count(check) == nil {
+		if !all[i].Count(check).IsKnown() {
 			names = append(names, locale.Clean(all[i].Name))
 		}
 	}
@@ -221,15 +219,14 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	groups := slices.DeleteFunc(slices.Clone(sum.Groups), func(g results.GroupLedger) bool { return g.Matches != nil })
 	for _, g := range groups {
 		acked := doc.Count(g.Expected).If(g.Expected >= 0) // otherwise only the broker can evaluate the group's filter
-		lost := g.Lost > 0 && recordCoverage(rec, g.Name, "lost") == results.Checked
-		table.AddIf(lost ||
-			g.Duplicated+g.OutOfOrder+g.NotReplayed+present.OrZero(g.SkippedOffsets)+present.OrZero(g.BackwardSteps) > 0,
+		hasWrongOffsets := g.SkippedOffsets.IsPositive() || g.BackwardSteps.IsPositive()
+		table.AddIf(hasViolations(rec, g.Name, results.KindLost) || hasWrongOffsets || g.Duplicated+g.OutOfOrder+g.NotReplayed > 0,
 			locale.Clean(g.Name), acked)
 	}
 
 	for _, metric := range groupCounts {
 		always := metric == "received" || metric == "lost" || metric == "duplicated" ||
-			(metric == "outOfOrder" && rec.Run.Coverage("", metric) == results.Checked)
+			(metric == "outOfOrder" && rec.Run.Count("", metric).WasAttempted())
 		if !always &&
 			!slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool {
 				n, _ := sum.Value(g.Name, metric)
@@ -307,6 +304,8 @@ func describeEarlier(l locale.Language, v results.Violation) string {
 		return locale.None
 	case v.Kind == results.KindOffsetMismatch:
 		return l.Sprintf("acknowledged at %s/%d, offset %s", locale.Clean(e.Broker), e.Queue, locale.Count(e.Offset))
+	case v.Kind == results.KindOutOfOrder:
+		return l.Sprintf("handled after sequence %s from %s/%d", locale.Count(e.Sequence), locale.Clean(e.Broker), e.Queue)
 	case v.Kind == results.KindOffsetConflict:
 		return l.Sprintf("producer %d, sequence %s", e.Producer, locale.Count(e.Sequence))
 	}

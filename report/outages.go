@@ -111,9 +111,9 @@ func outageTable(l locale.Language, run *results.Run, outages []results.Outage) 
 		if f := run.FaultOf(o); f != nil {
 			fault = l.Term(f.Action)
 		}
-		hasLoss := o.Missing != nil && *o.Missing > 0
+		hasLoss := o.Missing.IsPositive()
 		table.AddIf(o.Open || hasLoss, clients, l.Message(o.BrokerName()), fault, doc.Millis(o.AtMillis),
-			doc.Millis(o.Millis).WithText(o.Length()), doc.Millis(o.ResolutionMillis), doc.Optional(o.Missing, doc.Count))
+			doc.Millis(o.Millis).WithText(o.Length()), doc.Millis(o.ResolutionMillis), doc.CountIfKnown(o.Missing))
 	}
 	return table
 }

@@ -85,7 +85,7 @@ func isInRangeTable(run *results.Run, o results.Outage) bool {
 	}
 
 	r := rangeOf(run, o)
-	hasLoss := o.Missing != nil && *o.Missing > 0
+	hasLoss := o.Missing.IsPositive()
 	return r.Clients > 1 && o.Millis-r.MaxMillis <= o.ResolutionMillis && o.Open == (r.Open > 0) && !hasLoss
 }
 

@@ -90,7 +90,7 @@ func leadHeadlines(l locale.Language, rec *results.Record) []doc.Headline {
 
 // canLoseMessages reports whether the check for lost messages, or for gaps, applies to a run.
 func canLoseMessages(rec *results.Record) bool {
-	return rec.Run.Ledger.ConsumesOnly || recordCoverage(rec, "", results.KindLost) != results.NotChecked
+	return rec.Run.Ledger.ConsumesOnly || isLossOutdated(rec, results.KindLost) || rec.Run.Count("", results.KindLost).WasAttempted()
 }
 
 // sendHeadlines describes the sends o of a phase, which may be nil.
@@ -177,7 +177,7 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 		if len(rec.Run.Generators) > 0 && rec.Run.Verdict.Status == results.Incomplete { // a generator that died may have received them
 			headline.Note = l.Sprintf("the outcome of %s is not known, ", locale.Count(sum.Left))
 		}
-	case rec.Run.Coverage("", "lost") == results.NotKnown:
+	case !rec.Run.Count("", results.KindLost).IsKnown():
 		headline.Value = unknown
 	}
 
@@ -185,7 +185,9 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	if sum.Unchecked > 0 {
 		headline.Note += l.Sprintf(", %s not checked (no group subscribes to them)", locale.Count(sum.Unchecked))
 	}
-	if missing := rec.Run.CountMissing(); missing > 0 { // also those that were consumed before they vanished, which are not "lost"
+
+	// These include the messages that were consumed before they vanished, which are not "lost".
+	if missing, ok := rec.Run.CountMissing().Get(); ok && missing > 0 {
 		headline.Bad = true
 		headline.Note += " · " + l.Sprintf("%s missing after faults", locale.Count(missing))
 	}

@@ -27,7 +27,7 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	case results.ResultPass:
 		verdict.Style = results.Valid
 		verdict.Mark = "✓"
-		if run.HasConsumers() && run.Coverage("", results.KindLost) != results.Checked {
+		if run.HasConsumers() && !run.Count("", results.KindLost).IsKnown() {
 			verdict.Style = doc.StatusWarning
 			verdict.Mark = "!"
 			verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("It is not known whether messages were lost."))

@@ -7,7 +7,7 @@
 // killed.
 //
 // Invariants of the stored form: latencies are integer microseconds and times are UTC; secrets are concealed;
-// what was not measured is absent or marked (see [Coverage]); and run.json of every released schema version
+// what was not measured is absent or marked (see [Count]); and run.json of every released schema version
 // stays readable.
 //
 // A Writer is safe for concurrent use. A [Record] is not: reading its logs may add to its Problems.

@@ -32,9 +32,10 @@ type Fault struct {
 
 	Steps []FaultStep `json:"steps,omitempty"` // the steps of recovery that were observed, in order
 	// MissingCount counts the messages that were acknowledged before the fault, but were in no queue at the end.
-	MissingCount int64     `json:"missingCount,omitempty"`
+	// It is null if the topics were not read back, or if the only absent messages are delayed or half messages that a broker
+	// may still hold back.
+	MissingCount Count     `json:"missingCount"`
 	Missing      []Missing `json:"missing,omitempty"` // the first hundred missing messages
-	Unread       bool      `json:"unread,omitempty"`  // the topics could not be read back, so missing messages are unknown
 	// Notes are sentences about what was unusual.
 	Notes []i18n.Message `json:"notes,omitempty"`
 }

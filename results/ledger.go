@@ -7,22 +7,22 @@ import (
 	"rmqbench/internal/i18n"
 )
 
-// Consistency holds the results of the checks that Jepsen's queue checker (jepsen.tests.kafka) makes on offsets. A nil
-// count means "not checked": the driver, the consumer mode or the run did not allow the check. Each anomaly has a
+// Consistency holds the results of the checks that Jepsen's queue checker (jepsen.tests.kafka) makes on offsets. A count
+// is "not checked" if the driver, the consumer mode or the run did not allow the check. Each anomaly has a
 // violation kind of the same name as its count.
 type Consistency struct {
 	// OffsetMismatches counts messages that were received from another broker, queue or
 	// offset than their acknowledgement named. A message that was received from two offsets
 	// is a duplicate instead.
-	OffsetMismatches *int64 `json:"offsetMismatches"`
+	OffsetMismatches Count `json:"offsetMismatches"`
 	// OffsetsCompared counts the deliveries that were compared with an acknowledgement.
 	OffsetsCompared int64 `json:"offsetsCompared"`
 	// OffsetConflicts counts offsets at which two different messages were acknowledged or
 	// received.
-	OffsetConflicts *int64 `json:"offsetConflicts"`
+	OffsetConflicts Count `json:"offsetConflicts"`
 	// Disappeared counts messages that a consumer received and that were in no queue when
 	// the topics were read back after the run.
-	Disappeared *int64 `json:"disappeared"`
+	Disappeared Count `json:"disappeared"`
 	ConsumerOrder
 }
 
@@ -31,13 +31,13 @@ type Consistency struct {
 type ConsumerOrder struct {
 	// SkippedOffsets counts offsets that consumers passed over, other than by a rewind or
 	// because retention had deleted them.
-	SkippedOffsets *int64 `json:"skippedOffsets"`
+	SkippedOffsets Count `json:"skippedOffsets"`
 	// BackwardSteps counts the times that a consumer fetched an offset at or below the previous offset, other than
 	// after a rewind, a rebalance or a fault.
-	BackwardSteps *int64 `json:"backwardSteps"`
+	BackwardSteps Count `json:"backwardSteps"`
 	// Gaps counts the sequence numbers that are missing among the messages of other rmqbench runs. Only a run without
 	// producers counts gaps. A send that failed or was rolled back leaves a gap too.
-	Gaps *int64 `json:"gaps,omitempty"`
+	Gaps Count `json:"gaps,omitzero"`
 }
 
 // Violation kinds of the consistency checks, and their names in thresholds.
@@ -58,8 +58,8 @@ var ConsumerOnlyCounts = []string{"received", KindDuplicated, "redelivered", Kin
 // ConsistencyChecks lists the names of the counts of Consistency.
 var ConsistencyChecks = []string{KindOffsetMismatch, KindOffsetConflict, KindSkippedOffset, KindBackwardStep, KindDisappeared}
 
-// Count returns the count of one of ConsistencyChecks, or nil if it was not checked.
-func (c *Consistency) Count(check string) *int64 {
+// Count returns the count of one of ConsistencyChecks.
+func (c *Consistency) Count(check string) Count {
 	switch check {
 	case KindOffsetMismatch:
 		return c.OffsetMismatches
@@ -72,9 +72,8 @@ func (c *Consistency) Count(check string) *int64 {
 	return c.ConsumerOrder.Count(check)
 }
 
-// Count returns the count of KindSkippedOffset, KindBackwardStep or KindGap, or nil if it was not
-// checked.
-func (c *ConsumerOrder) Count(check string) *int64 {
+// Count returns the count of KindSkippedOffset, KindBackwardStep or KindGap.
+func (c *ConsumerOrder) Count(check string) Count {
 	switch check {
 	case KindSkippedOffset:
 		return c.SkippedOffsets
@@ -84,45 +83,49 @@ func (c *ConsumerOrder) Count(check string) *int64 {
 		return c.Gaps
 	}
 
-	return nil
+	return Count{}
 }
 
 // FailedChecks returns one reason for the verdict for each check that found an anomaly. Like
 // a lost message, an anomaly is a finding about the target: the measurement stays valid.
 func (c *Consistency) FailedChecks() (reasons []i18n.Message) {
 	for _, check := range ConsistencyChecks {
-		if n := c.Count(check); n != nil && *n > 0 {
+		if n, ok := c.Count(check).Get(); ok && n > 0 {
 			reasons = append(reasons, i18n.Coded("ledger.checkFailed",
-				"consistency check failed (%s: %d); the report's ledger has examples", i18n.Phrase(LookupMetric(check).Label), *n))
+				"consistency check failed (%s: %d); the report's ledger has examples", i18n.Phrase(LookupMetric(check).Label), n))
 		}
 	}
 	return reasons
 }
 
-func (c *Consistency) add(o *Consistency) {
-	c.OffsetMismatches = addChecked(c.OffsetMismatches, o.OffsetMismatches)
-	c.OffsetsCompared += o.OffsetsCompared
-	c.OffsetConflicts = addChecked(c.OffsetConflicts, o.OffsetConflicts)
-	c.Disappeared = addChecked(c.Disappeared, o.Disappeared)
-	c.ConsumerOrder.Add(&o.ConsumerOrder)
-}
-
-// Add adds the counts of o. A count stays nil only if neither side was checked.
-func (c *ConsumerOrder) Add(o *ConsumerOrder) {
-	c.SkippedOffsets = addChecked(c.SkippedOffsets, o.SkippedOffsets)
-	c.BackwardSteps = addChecked(c.BackwardSteps, o.BackwardSteps)
-	c.Gaps = addChecked(c.Gaps, o.Gaps)
-}
-
-// addChecked returns the sum of the counts that were checked, or nil if neither was.
-func addChecked(a, b *int64) *int64 {
-	switch {
-	case a == nil:
-		return b
-	case b == nil:
-		return a
+// noAnomalies returns the sum of no runs.
+func noAnomalies() Consistency {
+	none := Counted(0)
+	return Consistency{
+		OffsetMismatches: none,
+		OffsetConflicts:  none,
+		Disappeared:      none,
+		ConsumerOrder:    ConsumerOrder{SkippedOffsets: none, BackwardSteps: none, Gaps: none},
 	}
-	return new(*a + *b)
+}
+
+// add adds the counts of another run. A 0 in one run says nothing about a run that was not checked.
+func (c *Consistency) add(o *Consistency) {
+	c.OffsetMismatches = c.OffsetMismatches.Plus(o.OffsetMismatches)
+	c.OffsetsCompared += o.OffsetsCompared
+	c.OffsetConflicts = c.OffsetConflicts.Plus(o.OffsetConflicts)
+	c.Disappeared = c.Disappeared.Plus(o.Disappeared)
+	c.combine(&o.ConsumerOrder, Count.Plus)
+}
+
+// Add adds the counts of another queue or group of the same run. These checks do not apply to all queues and groups, so the
+// sum is that of the checked ones.
+func (c *ConsumerOrder) Add(o *ConsumerOrder) { c.combine(o, Count.plusApplicable) }
+
+func (c *ConsumerOrder) combine(o *ConsumerOrder, plus func(a, b Count) Count) {
+	c.SkippedOffsets = plus(c.SkippedOffsets, o.SkippedOffsets)
+	c.BackwardSteps = plus(c.BackwardSteps, o.BackwardSteps)
+	c.Gaps = plus(c.Gaps, o.Gaps)
 }
 
 // Observation is a message at an offset, as an acknowledgement or a delivery showed it.
@@ -160,6 +163,7 @@ const (
 func (l *Ledger) add(o *Ledger) {
 	addCountFields(l, o)
 	l.ConsumesOnly = o.ConsumesOnly
+	l.RollbacksPending = l.RollbacksPending || o.RollbacksPending
 	l.Consistency.add(&o.Consistency)
 
 	for _, g := range o.Groups {
@@ -178,7 +182,7 @@ func (g *GroupLedger) add(o *GroupLedger) {
 		g.Expected = -1
 	}
 	g.Unordered = g.Unordered || o.Unordered
-	g.ConsumerOrder.Add(&o.ConsumerOrder)
+	g.combine(&o.ConsumerOrder, Count.Plus)
 
 	if g.Matches != nil && o.Matches != nil {
 		g.Matches = new(*g.Matches) // the first run of a pool keeps its own counts
@@ -226,7 +230,7 @@ type Ledger struct {
 	Dead            int64 `json:"dead"`            // in a dead letter queue, after the consumer had failed too often
 	Early           int64 `json:"early"`           // delivered before they were due
 	RolledBack      int64 `json:"rolledBack"`      // half messages that were rolled back
-	Visible         int64 `json:"visible"`         // rolled back, and received nevertheless
+	Visible         int64 `json:"visible"`         // rolled back, and received or read back nevertheless
 	UnknownReceived int64 `json:"unknownReceived"` // the part of Unknown that some group received, and so was stored
 	FailedReceived  int64 `json:"failedReceived"`  // of Failed, received by some group
 
@@ -245,6 +249,10 @@ type Ledger struct {
 	// ended.
 	NotReached int64 `json:"notReached"`
 
+	// RollbacksPending means that the run ended before the brokers had to check every undecided transaction that was to be
+	// rolled back. Such a message could still have become visible.
+	RollbacksPending bool `json:"rollbacksPending,omitempty"`
+
 	// ConsumesOnly means that the run had no producers, and has only ConsumerOnlyCounts. Identified is then the part of
 	// Received that some run of rmqbench had sent.
 	ConsumesOnly bool  `json:"consumesOnly,omitempty"`
@@ -254,8 +262,8 @@ type Ledger struct {
 
 	Groups []GroupLedger `json:"groups"` // by consumer group
 
-	// NotChecked names the counts that are not measurements (see Coverage), for other programs that read run.json.
-	// Encode derives this list; Go code should use Run.Coverage.
+	// NotChecked names the counts that are not measurements, for other programs that read run.json.
+	// Encode derives this list; Go code should use Run.Count.
 	NotChecked []string `json:"notChecked,omitempty"`
 }
 
@@ -279,6 +287,12 @@ type GroupLedger struct {
 
 	LeftAsPlanned int64 `json:"leftAsPlanned,omitempty"` // the part of Left that is known to be safe; see Ledger
 
+	// OutOfOrderAcrossQueues is the part of OutOfOrder that was overtaken by a message from another queue, because the key
+	// had changed its queue.
+	OutOfOrderAcrossQueues int64 `json:"outOfOrderAcrossQueues,omitempty"`
+	// OrderUnknown counts the messages that arrived so late that the order check may have forgotten their keys.
+	OrderUnknown int64 `json:"orderUnknown,omitempty"`
+
 	// The following fields make the counts add up: Expected + Unacknowledged + Unretried = Received + Lost + Left +
 	// Skipped.
 
@@ -300,7 +314,7 @@ type GroupLedger struct {
 }
 
 // Value returns a count by its name in JSON, for one group or for all messages (""). ok is
-// false if there is no such count, or if it was not checked.
+// false if there is no such count, or if it is a Count without a number. A 0 need not be a result; see Run.Count.
 func (l *Ledger) Value(group, metric string) (n int64, ok bool) {
 	if slices.Contains(ResultCounts, metric) {
 		matches := l.MatchesOf(group)
@@ -319,8 +333,8 @@ func (l *Ledger) Value(group, metric string) (n int64, ok bool) {
 		all = g.counts()
 	}
 
-	if checked != nil {
-		return *checked, true
+	if checked.IsKnown() {
+		return checked.Get()
 	}
 
 	n, ok = all[metric]
@@ -372,93 +386,122 @@ type Violation struct {
 	// for a single topic.
 	TopicIndex *int `json:"topicIndex,omitempty"`
 	// Earlier is what the violation contradicts, if known: the acknowledgement for an offset mismatch, the other
-	// message for an offset conflict, and the offset that was fetched before for a backward step.
+	// message for an offset conflict, the offset that was fetched before for a backward step, and the message that has
+	// overtaken one that is out of order.
 	Earlier Observation `json:"earlier,omitzero"`
 }
 
-// Coverage says whether a count of the ledger is a measurement. A check that never saw a
-// message leaves its count at 0, and that 0 must not be shown, exported or pass a threshold.
-type Coverage int
+// Count returns a count of the ledger, named as for Ledger.Value, for one consumer group or for the whole run (""). The
+// ledger has a 0 also for a check that never saw a message, or could not decide some. Whatever shows, exports or judges a
+// count must therefore get it here.
+func (r *Run) Count(group, metric string) Count {
+	n, exists := r.Ledger.Value(group, metric)
+	hasUnknownTotal := func(g GroupLedger) bool { return g.Expected < 0 }
 
-// Values of Coverage.
-const (
-	Checked    Coverage = iota // the count is a measurement
-	NotChecked                 // the run had no message that the check applies to
-	NotKnown                   // there were such messages, but the outcome of some is unknown
-)
-
-// Coverage returns the coverage of a count, named as for Ledger.Value, for one consumer group or for the whole run
-// (""). A name without a rule of its own is treated as a check of deliveries.
-func (r *Run) Coverage(group, metric string) Coverage {
-	l := &r.Ledger
-	count := func(name string) int64 {
-		n, _ := l.Value(group, name)
-		return n
-	}
-
-	groups := slices.DeleteFunc(slices.Clone(l.Groups), func(g GroupLedger) bool { return group != "" && g.Name != group })
 	switch {
-	case l.ConsumesOnly && (!slices.Contains(ConsumerOnlyCounts, metric) || (metric == KindCorrupt && l.Identified+l.Corrupt == 0)):
-		return NotChecked
+	case !exists, !r.canCount(metric):
+		return Count{}
+	case n > 0:
+		return Counted(n)
+	case !r.hasMessagesToCheck(group, metric):
+		return Count{}
+	case r.Ledger.Undecided(group, metric) > 0:
+		return Count{state: undecided}
+	case metric == KindLost && slices.ContainsFunc(r.Ledger.groupsNamed(group), hasUnknownTotal):
+		return Count{state: undecided}
+	}
+	return Counted(n)
+}
+
+// canCount reports whether this kind of run has a count at all.
+func (r *Run) canCount(metric string) bool {
+	l := &r.Ledger
+	switch {
+	case l.ConsumesOnly && metric == KindCorrupt:
+		return l.Identified+l.Corrupt > 0
+	case l.ConsumesOnly:
+		return slices.Contains(ConsumerOnlyCounts, metric)
+	}
+	return !r.NeedsAdmin(metric)
+}
+
+// hasMessagesToCheck reports whether the run had a message to which a count applies. A name without a rule of its own is
+// treated as a check of deliveries.
+func (r *Run) hasMessagesToCheck(group, metric string) bool {
+	l := &r.Ledger
+	groups := l.groupsNamed(group)
+
+	switch {
 	case slices.Contains([]string{"sent", "acked", "failed", "unknown", "rolledBack", "resent", "unchecked"}, metric):
-		return Checked
-	case r.NeedsAdmin(metric):
-		return NotChecked
+		return true
 	case slices.Contains(ConsistencyChecks, metric), metric == KindGap, slices.Contains(ResultCounts, metric):
-		if _, ok := l.Value(group, metric); !ok {
-			return NotChecked
-		}
-		return Checked
-	case count(metric) > 0:
-		return Checked
+		return true // these have no value otherwise
 	case metric == KindLost:
-		return r.lossCoverage(group, groups)
+		expectsMessages := group == "" || slices.ContainsFunc(groups, func(g GroupLedger) bool { return g.Expected != 0 })
+		return expectsMessages && !r.Verdict.SendsOnly && l.Acked > 0
 	case !r.HasConsumers():
-		return NotChecked
+		return false
 	}
 
-	applied := count("received") > 0
 	switch metric {
 	case "received", "foreign", "left", "leftAsPlanned", "notReached":
-		applied = true
-	case "notReplayed":
-		if count("notReached") > 0 {
-			return NotKnown
-		}
-		applied = count("replayed") > 0
-	case "outOfOrder":
-		applied = slices.ContainsFunc(groups, func(g GroupLedger) bool { return !g.Unordered && g.Received > 0 })
-	case "early":
-		applied = r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > 0 }) && !r.CannotTellEarly()
-	case "visible":
-		applied = l.RolledBack > 0
+		return true
+	case KindNotReplayed:
+		replayed, _ := l.Value(group, "replayed")
+		return replayed+l.Undecided(group, metric) > 0
+	case KindOutOfOrder:
+		return slices.ContainsFunc(groups, func(g GroupLedger) bool { return !g.Unordered && g.Received > 0 })
+	case KindEarly:
+		return r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > 0 }) && !r.CannotTellEarly()
+	case KindVisible:
+		return l.RolledBack > 0
 	}
 
-	if !applied {
-		return NotChecked
+	received, _ := l.Value(group, "received")
+	return received > 0
+}
+
+// Undecided returns how many messages a check could not decide, for one consumer group or for the whole run (""). The true
+// count may be higher than the ledger's by that many.
+func (l *Ledger) Undecided(group, metric string) (n int64) {
+	switch metric {
+	case KindLost:
+		n = l.Unaccounted(group)
+	case KindNotReplayed:
+		n, _ = l.Value(group, "notReached")
+	case KindOutOfOrder:
+		for _, g := range l.groupsNamed(group) {
+			n += g.OrderUnknown
+		}
+	case KindVisible:
+		if l.RollbacksPending {
+			n = l.RolledBack - l.Visible // the ledger does not know which of them are pending
+		}
+	case "dead":
+		// A failed message that has not come again may be in a dead letter queue that was not read, or on its way there.
+		for _, g := range l.groupsNamed(group) {
+			n += g.Unretried
+		}
 	}
-	return Checked
+	return n
+}
+
+// OutOfOrderAcrossQueues returns GroupLedger.OutOfOrderAcrossQueues for one consumer group or for the whole run ("").
+func (l *Ledger) OutOfOrderAcrossQueues(group string) (n int64) {
+	for _, g := range l.groupsNamed(group) {
+		n += g.OutOfOrderAcrossQueues
+	}
+	return n
+}
+
+// groupsNamed returns the consumer group with a name, or all groups for "".
+func (l *Ledger) groupsNamed(name string) []GroupLedger {
+	return slices.DeleteFunc(slices.Clone(l.Groups), func(g GroupLedger) bool { return name != "" && g.Name != name })
 }
 
 // HasOneWaySends reports whether messages were sent without asking for a response. The ledger cannot tell if they are lost.
 func (r *Run) HasOneWaySends() bool {
 	return r.hasOperation(func(o Operation) bool { return o.OneWay > 0 })
-}
-
-// lossCoverage is Coverage for lost messages, if there are none. groups are those that group stands for.
-func (r *Run) lossCoverage(group string, groups []GroupLedger) Coverage {
-	hasUnknownTotal := func(g GroupLedger) bool { return g.Expected < 0 }
-	expectsMessages := func(g GroupLedger) bool { return g.Expected != 0 }
-	switch {
-	case r.Verdict.SendsOnly, r.Ledger.Acked == 0:
-		return NotChecked
-	case group != "" && !slices.ContainsFunc(groups, expectsMessages):
-		return NotChecked
-	case r.Ledger.Unaccounted(group) > 0, slices.ContainsFunc(groups, hasUnknownTotal):
-		return NotKnown
-	}
-
-	return Checked
 }
 
 // Unaccounted returns how many acknowledged messages are neither known to be safe nor known to be lost, for one consumer
@@ -497,7 +540,7 @@ func (r *Run) hasOperation(f func(Operation) bool) bool {
 // uncheckedCounts returns the value of Ledger.NotChecked.
 func (r *Run) uncheckedCounts() []string {
 	return slices.DeleteFunc(append(sortedKeys(r.Ledger.counts()), ConsistencyChecks...),
-		func(name string) bool { return r.Coverage("", name) == Checked })
+		func(name string) bool { return r.Count("", name).IsKnown() })
 }
 
 // ErrorClass classifies a send that was not acknowledged. Reports call the three outcomes together "errors"; "failed" and

@@ -34,7 +34,7 @@ type Metric struct {
 
 // Metrics returns the metrics of the phases except warm-ups, followed by the metrics of the whole run.
 //
-// It omits metrics without enough samples, and ledger counts that were not checked (see Coverage). A latency that
+// It omits metrics without enough samples, and ledger counts that were not checked (see Run.Count). A latency that
 // falls among failed messages is +Inf, and so is the gap of a fault that had not ended.
 func (r *Record) Metrics() []Metric {
 	var all []Metric

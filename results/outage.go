@@ -31,8 +31,8 @@ type Outage struct {
 	// ended while the clients had none.
 	Unrecovered bool `json:"unrecovered,omitempty"`
 	// Missing counts the messages that were acknowledged before the outage ended, but were in no queue after the run.
-	// Missing is nil for consumers, and if the topics were not read back.
-	Missing *int64 `json:"missing,omitempty"`
+	// Missing is null for consumers, and in the same cases as Fault.MissingCount.
+	Missing Count `json:"missing"`
 }
 
 // OutageTotals sums up the outages of producers or of consumers that ended after the warm-up.
@@ -201,14 +201,15 @@ func (r *Run) DisruptionOf(o Outage) *Disruption {
 const MetricUnrecovered = "outage.unrecovered"
 
 // CountMissing returns how many acknowledged messages were missing after faults and outages.
-func (r *Run) CountMissing() (n int64) {
+func (r *Run) CountMissing() Count {
+	n := Counted(0)
 	for _, f := range r.Faults {
-		n += f.MissingCount
+		n = n.Plus(f.MissingCount)
 	}
 
 	for _, o := range r.Outages {
-		if o.Missing != nil && o.Fault == nil {
-			n += *o.Missing
+		if o.Clients != Consumers && o.Fault == nil {
+			n = n.Plus(o.Missing)
 		}
 	}
 

@@ -66,7 +66,7 @@ func Pool(recs []*Record) (*Record, error) {
 	out.Run.Nodes = nil
 	out.Run.Faults = nil
 	out.Run.Thresholds = nil
-	out.Run.Ledger = Ledger{}
+	out.Run.Ledger = Ledger{Consistency: noAnomalies()}
 	out.Run.Replication = nil // percentiles of replication lag cannot be combined
 	out.Run.Outages = nil
 	out.Run.OutageTotals = map[string]OutageTotals{}

@@ -184,7 +184,7 @@ func TestPoolKeepsFailuresOfLaterRuns(t *testing.T) {
 	broken := Run{
 		ID: "2", Faults: []Fault{{}}, Thresholds: []Threshold{{Passed: false}}, Verdict: Verdict{Status: Valid},
 		Unrecovered: []string{"broker-a"},
-		Outages:     []Outage{{Broker: "broker-a", Fault: new(0), Unrecovered: true}, {Broker: "broker-b", Missing: new(int64(7))}},
+		Outages:     []Outage{{Broker: "broker-a", Fault: new(0), Unrecovered: true}, {Broker: "broker-b", Missing: Counted(7)}},
 	}
 
 	all, err := Pool([]*Record{{Dir: t.TempDir(), Run: healthy}, {Dir: t.TempDir(), Run: broken}})
@@ -197,8 +197,8 @@ func TestPoolKeepsFailuresOfLaterRuns(t *testing.T) {
 	if got := all.Run.Unrecovered; !slices.Equal(got, []string{"broker-a"}) {
 		t.Fatalf("the unrecovered brokers are %q, want broker-a", got)
 	}
-	if missing, fault := all.Run.CountMissing(), *all.Run.Outages[0].Fault; missing != 7 || fault != 1 {
-		t.Errorf("%d messages are missing and the outage belongs to fault %d, want 7 and 1", missing, fault)
+	if missing, fault := all.Run.CountMissing(), *all.Run.Outages[0].Fault; missing != Counted(7) || fault != 1 {
+		t.Errorf("%v messages are missing and the outage belongs to fault %d, want 7 and 1", missing, fault)
 	}
 }
 

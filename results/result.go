@@ -108,8 +108,7 @@ var ViolationCounts = append([]string{
 // causes a FAIL only through a threshold, so any output that shows a PASS must also show these counts.
 func (r *Run) Violations() []string {
 	return slices.DeleteFunc(slices.Clone(ViolationCounts), func(name string) bool {
-		n, _ := r.Ledger.Value("", name)
-		return n == 0 || r.Coverage("", name) != Checked
+		return !r.Count("", name).IsPositive()
 	})
 }
 

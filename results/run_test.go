@@ -59,6 +59,10 @@ func fill(v reflect.Value) {
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(reflect.ValueOf("k"), val)
 	case reflect.Struct:
+		if v.Type() == reflect.TypeFor[Count]() {
+			v.Set(reflect.ValueOf(Counted(7)))
+			return
+		}
 		if v.Type() == reflect.TypeFor[time.Time]() {
 			v.Set(reflect.ValueOf(t0))
 			return

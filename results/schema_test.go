@@ -56,6 +56,12 @@ func generateSchema(t *testing.T) *jsonschema.Schema {
 		types[t.Name()] = t
 		return t.Name()
 	}}
+	r.Mapper = func(t reflect.Type) *jsonschema.Schema {
+		if t == reflect.TypeFor[Count]() {
+			return &jsonschema.Schema{Type: "integer"}
+		}
+		return nil
+	}
 	if err := r.AddGoComments(reflect.TypeFor[Run]().PkgPath(), ".", jsonschema.WithFullComment()); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +87,7 @@ func generateSchema(t *testing.T) *jsonschema.Schema {
 	return s
 }
 
-// refineFields gives integers their minimum, and allows null where a nil pointer is written.
+// refineFields gives integers their minimum, and allows null where a nil pointer or a Count is written.
 func refineFields(definition *jsonschema.Schema, t reflect.Type) {
 	for _, field := range reflect.VisibleFields(t) {
 		name, _, omitted := strings.Cut(field.Tag.Get("json"), ",")
@@ -105,7 +111,8 @@ func refineFields(definition *jsonschema.Schema, t reflect.Type) {
 			s.Minimum = "0"
 		}
 
-		if field.Type.Kind() == reflect.Pointer && !omitted {
+		isNullable := field.Type.Kind() == reflect.Pointer || field.Type == reflect.TypeFor[Count]()
+		if isNullable && !omitted {
 			allowType(s, "null")
 		}
 	}

@@ -134,15 +134,13 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 		}
 
 		all := v.observedFaults(kind)
-		var gone int64
-		var unread bool
+		gone := results.Counted(0)
 		for _, f := range all {
-			gone += f.MissingCount
-			unread = unread || f.Unread
+			gone = gone.Plus(f.MissingCount)
 		}
 
 		number = append(number, doc.Int(len(all)))
-		missing = append(missing, doc.Count(gone).If(gone > 0 || (!unread && len(all) > 0)))
+		missing = append(missing, doc.CountIfKnown(gone).If(len(all) > 0))
 		if i > 0 {
 			number = append(number, "")
 			missing = append(missing, "")

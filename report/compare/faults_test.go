@@ -84,7 +84,7 @@ func TestCompareFaults(t *testing.T) {
 	brokenOff.Run.ID = "broken off"
 	brokenOff.Run.Verdict.Status = results.Incomplete
 	java := index("java-controller", 900, 300, 600).Open(t, "faults of java")
-	java.Run.Faults[1].Unread = true
+	java.Run.Faults[1].MissingCount = results.Count{}
 	c, err := New([]*results.Record{index("go-controller", 20, 40, 30).Open(t, "faults of go"), brokenOff, java}, Options{})
 	if err != nil {
 		t.Fatal(err)

@@ -347,7 +347,9 @@ func lostOf(l *results.Ledger) int64 { return l.Lost }
 
 func anomaliesOf(l *results.Ledger) (n int64) {
 	for _, check := range results.ConsistencyChecks {
-		n += present.OrZero(l.Count(check))
+		if found, ok := l.Count(check).Get(); ok {
+			n += found
+		}
 	}
 	return n
 }

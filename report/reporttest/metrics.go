@@ -41,12 +41,12 @@ func WithEveryMetric(t *testing.T, profile string, minute int) *results.Record {
 	l.NotReplayed = 2
 	l.Early = 3
 	l.Visible = 4
-	l.OffsetMismatches = n
-	l.OffsetConflicts = n
-	l.Disappeared = n
-	l.SkippedOffsets = n
-	l.BackwardSteps = n
-	l.Gaps = n
+	l.OffsetMismatches = results.Counted(*n)
+	l.OffsetConflicts = results.Counted(*n)
+	l.Disappeared = results.Counted(*n)
+	l.SkippedOffsets = results.Counted(*n)
+	l.BackwardSteps = results.Counted(*n)
+	l.Gaps = results.Counted(*n)
 	matches := &results.Matches{Requests: 9, NoResult: 2, SeveralResults: 1}
 	l.Groups = append(l.Groups, results.GroupLedger{Name: "results", Matches: matches})
 	return rec

@@ -522,7 +522,7 @@ func Failover() Spec {
 				{Name: "acknowledged", AfterMicros: 14_900_000, Source: "clients"},
 				{Name: "consumed", AfterMicros: 15_213_000, Source: "clients"},
 			},
-			MissingCount: 1,
+			MissingCount: results.Counted(1),
 			Missing:      []results.Missing{{Producer: 2, Sequence: 4711, Broker: "broker-a", Queue: 3, Offset: 9_120, Consumed: true}},
 		}
 
@@ -535,7 +535,7 @@ func Failover() Spec {
 				Millis:           14_900,
 				ResolutionMillis: 10,
 				Fault:            new(0),
-				Missing:          new(int64(1)),
+				Missing:          results.Counted(1),
 			},
 			{Clients: results.Consumers, Broker: "broker-a", AtMillis: 24_000, Millis: 15_213, ResolutionMillis: 10, Fault: new(0)},
 		}

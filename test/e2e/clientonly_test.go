@@ -325,7 +325,7 @@ func TestClientOnlyMembers(t *testing.T) {
 	n.wantRefusal(n.command("wire"), "shop%all has other members", "@application")
 	insisting := n.command("wire", "allowSharedGroups=true", "phases.drain.duration=1s")
 	insisting.run(t, 97)
-	if l := insisting.record(t, "one").Run.Ledger; l.Lost != 0 || l.Groups[0].Left == 0 || l.Groups[0].SkippedOffsets != nil {
+	if l := insisting.record(t, "one").Run.Ledger; l.Lost != 0 || l.Groups[0].Left == 0 || l.Groups[0].SkippedOffsets.IsKnown() {
 		t.Errorf("%+v", l)
 	}
 }

@@ -51,7 +51,7 @@ func flashSaleThroughProxy(t *testing.T, p *profiles.Profile, drivers []string, 
 			t.Logf("%s:\n%s", name, c.stdout)
 			run := c.record(t, "sale").Run
 			if l := run.Ledger; run.Verdict.Status != results.Valid || l.Acked == 0 || l.Lost != 0 ||
-				run.Coverage("", "lost") != results.Checked || len(l.Groups) != 2 || l.Groups[0].Received < l.Acked {
+				!run.Count("", "lost").IsKnown() || len(l.Groups) != 2 || l.Groups[0].Received < l.Acked {
 				return fmt.Errorf("%s: %+v\n%+v", name, run.Verdict, l)
 			}
 

@@ -188,7 +188,7 @@ func runDrill(t *testing.T, cluster profiles.Cluster, p *probe, all []disruption
 			max(o.AtMillis-at, at-o.AtMillis, o.Millis-length.Milliseconds(), length.Milliseconds()-o.Millis) > 100 {
 			problems = errors.Join(problems, errors.New(text))
 		}
-		if o.Open || o.Missing == nil || *o.Missing != 0 {
+		if o.Open || o.Missing != results.Counted(0) {
 			t.Errorf("outage %+v", o)
 		}
 	}

@@ -46,7 +46,7 @@ func runStorageFault(t *testing.T, profile, fault, flushDiskType string, args ..
 	}
 
 	code := 0
-	if run.Faults[0].MissingCount > 0 || hasReason(run, "did not recover") {
+	if run.Faults[0].MissingCount.IsPositive() || hasReason(run, "did not recover") {
 		code = 99
 	}
 
@@ -76,8 +76,9 @@ func TestPowerCut(t *testing.T) {
 			harness.Attempt(t, func() error {
 				run := runStorageFault(t, "go-single", "{power-cut: all brokers}", flushDiskType)
 				f := run.Faults[0]
-				missing := f.MissingCount > 0
-				if f.Unread || (missing && !loses) || hasReason(run, "missing after power-cut") != missing || !hasReason(run, "loop device") {
+				missing := f.MissingCount.IsPositive()
+				if !f.MissingCount.IsKnown() || (missing && !loses) ||
+					hasReason(run, "missing after power-cut") != missing || !hasReason(run, "loop device") {
 					t.Fatalf("%+v; %q", f, run.Verdict.Reasons)
 				}
 				if loses && !missing { // the kernel may write back at any time, as when other processes dirty many pages

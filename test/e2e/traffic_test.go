@@ -166,7 +166,7 @@ phases: {load: {messages: 2000, arrivals: {closedLoop: {concurrency: 16}}}}`, "-
 		refused.wantStderrLine(t, "allowSharedGroups="+name)
 
 		run := s.runText(t, workload, "--driver", name, "--set", "allowSharedGroups="+name)
-		if l := run.Ledger; l.Received != 2001 || l.Identified != 2000 || l.Gaps == nil || l.Duplicated != 0 {
+		if l := run.Ledger; l.Received != 2001 || l.Identified != 2000 || !l.Gaps.IsKnown() || l.Duplicated != 0 {
 			t.Errorf("%s: %+v", name, l)
 		}
 		if p := run.Phases[0]; p.Backlog != 2001 || p.Operations[0].Latency.Count != 2000 || p.Operations[0].Untimed != 1 {

@@ -372,7 +372,8 @@ func plantOutage() (scenario, func(*comparison)) {
 			tolerance := 30*time.Millisecond + c.machineStall
 			c.wantTime("outage for "+o.Clients, time.Duration(o.Millis)*time.Millisecond, length, tolerance)
 			if o.Clients == results.Producers {
-				c.wantCount("missing", *cmp.Or(o.Missing, new(int64)), lost)
+				missing, _ := o.Missing.Get()
+				c.wantCount("missing", missing, lost)
 			}
 		}
 	}
@@ -417,10 +418,10 @@ func (c *comparison) wantViolations(kind string, reported int64, planted []int64
 }
 
 func (c *comparison) wantConsistency(check string, planted int64) {
-	if reported := c.run.Ledger.Count(check); reported == nil {
+	if reported, ok := c.run.Ledger.Count(check).Get(); !ok {
 		c.differ("%s was not checked", check)
 	} else {
-		c.wantCount(check, *reported, planted)
+		c.wantCount(check, reported, planted)
 	}
 }
 

@@ -41,7 +41,7 @@ func TestMasterDeletedAtPeak(t *testing.T) {
 		t.Fatalf("want one fault, got %+v", run.Faults)
 	}
 	f := run.Faults[0]
-	if f.Role != "master" || f.Step(results.StepElected) == nil || f.Unread || f.MissingCount != 0 {
+	if f.Role != "master" || f.Step(results.StepElected) == nil || f.MissingCount != results.Counted(0) {
 		t.Errorf("want an election after the master's fault, and all messages read back: %+v", f)
 	}
 	if _, measured := f.Gap[results.GapClient]; !measured || slices.Contains(f.Open, results.GapClient) {

@@ -61,6 +61,12 @@ func Optional(n *int64, format func(int64) Cell) Cell {
 	return format(*n)
 }
 
+// CountIfKnown formats the count of a check, or returns NoValue.
+func CountIfKnown(count results.Count) Cell {
+	n, isKnown := count.Get()
+	return Count(n).If(isKnown)
+}
+
 // SortKey orders the cells of a numeric column. A missing value sorts first. Words such as "never"
 // stand for something unbounded and sort last.
 func (c Cell) SortKey() float64 {

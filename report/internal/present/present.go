@@ -86,14 +86,6 @@ func BusiestPhase(run *results.Run) (results.Phase, *results.Operation) {
 	return best, op
 }
 
-// OrZero returns a count, or 0 if it was not checked.
-func OrZero(n *int64) int64 {
-	if n == nil {
-		return 0
-	}
-	return *n
-}
-
 // Finite returns a number for JSON: nil if it is infinite or NaN.
 func Finite(v float64) *float64 {
 	if math.IsInf(v, 0) || math.IsNaN(v) {

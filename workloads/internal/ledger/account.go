@@ -62,6 +62,8 @@ type account struct {
 	maxSpan int64
 	// lastUnsubscribedStep is when the last message without a subscriber is due, as in heldBack, or 0.
 	lastUnsubscribedStep int64
+	// lastRollbackStep is when the last transaction check that ends in a rollback is due, or 0.
+	lastRollbackStep int64
 }
 
 func (a *account) countSent() int64 { return a.nextSequence - a.unsent }
@@ -97,6 +99,9 @@ type subscription struct {
 	duplicated     int64 // includes copies
 	outOfOrder     int64
 	retried        int64
+
+	outOfOrderAcrossQueues int64 // the part of outOfOrder whose key had changed its queue
+	orderUnknown           int64 // first deliveries whose key may have been forgotten
 
 	// The fields above are saved in the file. The fields below exist only during a run.
 

@@ -238,7 +238,7 @@ func (s *summarizer) addConsumption(subscriber *subscriberSummary) {
 	counts.Expected = -1
 	counts.Received += consumption.received
 	counts.Duplicated += consumption.duplicated
-	counts.ConsumerOrder.Add(&results.ConsumerOrder{Gaps: ifChecked(max(0, consumption.gaps), consumption.gaps >= 0)})
+	counts.ConsumerOrder.Add(&results.ConsumerOrder{Gaps: results.CountedIf(max(0, consumption.gaps), consumption.gaps >= 0)})
 
 	s.result.ConsumesOnly = true
 	s.result.Identified += consumption.identified

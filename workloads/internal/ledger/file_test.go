@@ -112,8 +112,8 @@ func TestDamagedLedgerFiles(t *testing.T) {
 	}{
 		"empty":                {nil, "does not begin"},
 		"other magic":          {[]byte("RMQBXXX2 and more"), "does not begin"},
-		"newer":                {[]byte("RMQBLDG9 and more"), "use the rmqbench that wrote it"},
-		"older":                {[]byte("RMQBLDG7 and more"), "use the rmqbench that wrote it"},
+		"newer":                {[]byte("RMQBLDGA and more"), "use the rmqbench that wrote it"},
+		"older":                {[]byte("RMQBLDG8 and more"), "use the rmqbench that wrote it"},
 		"torn":                 {whole[:len(whole)-1], "checksum"},
 		"a flipped bit":        {flipped, "checksum"},
 		"cut, with a checksum": {encodedLedger(w.buf[:len(w.buf)/3]), "damaged"},

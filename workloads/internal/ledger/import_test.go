@@ -682,7 +682,8 @@ func TestHighRate(t *testing.T) {
 	}
 
 	got := f.finish()
-	if got.Acked != sent || got.Lost != lost || *got.SkippedOffsets != lost || *got.OffsetMismatches+*got.OffsetConflicts != 0 ||
+	if got.Acked != sent || got.Lost != lost || got.SkippedOffsets != results.Counted(lost) ||
+		got.OffsetMismatches.Plus(got.OffsetConflicts) != results.Counted(0) ||
 		got.OffsetsCompared < sent/4 || got.OffsetsCompared > sent*3/4 {
 		t.Errorf("%d acknowledged, %d lost, %d compared: %q", got.Acked, got.Lost, got.OffsetsCompared, consistencyOf(&got))
 	}

@@ -171,6 +171,7 @@ func (j *Journal) RecordResult(message *driver.Message, result *driver.Result, h
 	switch {
 	case result.Outcome == driver.Acked && message.RollsBack():
 		entry.kind = kindRolledBack
+		entry.dueStep = heldUntil / dueStepMillis
 	case result.Outcome == driver.Acked:
 		entry.kind = kindAcked
 		entry.location = location{Offset: result.Offset, Broker: j.brokerIndex(result.Broker), Queue: result.Queue}

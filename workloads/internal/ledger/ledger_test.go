@@ -441,9 +441,9 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 		Sent: producers * each, Acked: producers * each, Received: 2 * producers * each, Retried: 2 * producers * each / 100,
 		Violations: []results.Violation{},
 	}
-	want.OffsetMismatches = new(int64)
-	want.OffsetConflicts = new(int64)
-	want.SkippedOffsets = new(int64)
+	want.OffsetMismatches = results.Counted(0)
+	want.OffsetConflicts = results.Counted(0)
+	want.SkippedOffsets = results.Counted(0)
 	want.OffsetsCompared = want.Received
 	got.Groups = nil
 	if d := cmp.Diff(want, got); d != "" {

@@ -279,15 +279,6 @@ func (l *Ledger) SetOffsetRanges(group int, ranges map[driver.Queue]driver.Posit
 	})
 }
 
-// ifChecked returns a count of results.Consistency, or nil if it is 0 and the check was incomplete. An incomplete
-// check can prove an anomaly, but cannot prove that there is none.
-func ifChecked(count int64, isComplete bool) *int64 {
-	if count == 0 && !isComplete {
-		return nil
-	}
-	return &count
-}
-
 // reportReplaced records a conflict for a missing message whose offset the subscriber did receive. This check finds
 // conflicts at offsets that have left the ring.
 func (s *summarizer) reportReplaced(topic string, violation results.Violation) {
@@ -310,9 +301,9 @@ func (s *summarizer) countConsistency() {
 	}
 
 	totals := &s.result.Consistency
-	totals.OffsetConflicts = ifChecked(conflicts, s.state.offsetsObserved)
-	totals.OffsetMismatches = ifChecked(s.mismatches, totals.OffsetsCompared > 0)
-	totals.Disappeared = ifChecked(s.disappeared, s.state.readAll && s.isComplete)
+	totals.OffsetConflicts = results.CountedIf(conflicts, s.state.offsetsObserved)
+	totals.OffsetMismatches = results.CountedIf(s.mismatches, totals.OffsetsCompared > 0)
+	totals.Disappeared = results.CountedIf(s.disappeared, s.state.readAll && s.isComplete)
 
 	for i := range s.result.Groups {
 		totals.ConsumerOrder.Add(&s.result.Groups[i].ConsumerOrder)
@@ -321,9 +312,9 @@ func (s *summarizer) countConsistency() {
 
 // checkConsumerOrder counts the skips and backward steps of a subscriber in one queue.
 func (s *summarizer) checkConsumerOrder(subscriber *subscriber, queue *queueState) *results.ConsumerOrder {
-	order := &results.ConsumerOrder{BackwardSteps: ifChecked(queue.backwardSteps, queue.fetchOrderKnown)}
+	order := &results.ConsumerOrder{BackwardSteps: results.CountedIf(queue.backwardSteps, queue.fetchOrderKnown)}
 	if subscriber.contiguous && !queue.isRetry && queue.highest >= 0 {
-		order.SkippedOffsets = ifChecked(s.reportSkippedOffsets(subscriber, queue), s.isComplete)
+		order.SkippedOffsets = results.CountedIf(s.reportSkippedOffsets(subscriber, queue), s.isComplete)
 	}
 	return order
 }

@@ -6,7 +6,10 @@ import (
 	"rmqbench/results"
 )
 
-// A broker promises order only among the acknowledged messages of one queue. These messages therefore have no place in
+// An application needs the messages of a key in order, whichever queues they pass through. A broker keeps order only within
+// a queue, and a key moves to another queue when the route changes, so the check follows each key across queues.
+//
+// Only an acknowledgement fixes the place of a message. These messages therefore have no place in
 // the order, and are neither out of order nor make others so:
 //
 //   - A message without an acknowledgement, which the broker may have stored after its successors.
@@ -68,10 +71,22 @@ func (l *Ledger) judgeOrder(subscription *subscription, receipt *receipt) {
 	isStoredOnce := account.acked.Has(receipt.sequence) && !account.wasResent(receipt.sequence)
 	hasPlace := isStoredOnce && !receipt.isRetry() && !receipt.flags.has(flagSkipped)
 
-	if !subscription.order.check(receipt, hasPlace, l.config.ClockUncertainty) {
-		subscription.outOfOrder++
-		l.reportViolation(results.KindOutOfOrder, receipt)
+	result, last := subscription.order.check(receipt, hasPlace, l.config.ClockUncertainty)
+	if result == orderUnknown {
+		subscription.orderUnknown++
 	}
+	if result != overtaken {
+		return
+	}
+
+	subscription.outOfOrder++
+	if last.location.Broker != receipt.location.Broker || last.location.Queue != receipt.location.Queue {
+		subscription.outOfOrderAcrossQueues++
+	}
+
+	violation := l.violationOf(results.KindOutOfOrder, receipt)
+	violation.Earlier = l.newObservation(account.producer, last.sequence, last.location)
+	l.addViolation(violation)
 }
 
 // maxKeys is the minimum number of keys remembered per producer when messagesPerKey is unknown. Beyond that,
@@ -85,9 +100,11 @@ const maxKeys = 1 << 18
 //   - A key is in at most one of young and old, and each delivery moves it to young.
 //   - If messagesPerKey is known, a key is forgotten after its last message, and old is empty. Otherwise each of the two
 //     generations has at most limit keys.
+//   - No key that was dropped with its generation had a sequence number above highestDropped.
 type keyOrder struct {
 	messagesPerKey int // 0 if unknown
 	limit          int
+	highestDropped int64
 	young, old     map[uint64]lastOfKey
 	waiting        []receipt // first deliveries, in order, from the first one whose send has no result yet
 }
@@ -95,22 +112,33 @@ type keyOrder struct {
 // lastOfKey is the delivery with the highest sequence number of a key.
 type lastOfKey struct {
 	sequence  int64
-	at        int64  // Unix nanoseconds
-	queue     uint64 // see tableKey
+	at        int64 // Unix nanoseconds
+	location  location
 	generator int32
 	count     int32 // of the key's messages so far
+
+	// maybeDropped is keyOrder.highestDropped when this entry was made. The key may have been dropped with such a number before.
+	maybeDropped int64
 }
 
 func newKeyOrder(messagesPerKey int) *keyOrder {
 	return &keyOrder{messagesPerKey: messagesPerKey, limit: maxKeys, young: map[uint64]lastOfKey{}}
 }
 
-// check reports whether a message arrived in order. A message without a place in the order only counts towards the messages
-// of its key.
-func (o *keyOrder) check(receipt *receipt, hasPlace bool, clockUncertainty time.Duration) bool {
-	queue := tableKey(receipt.location.Broker, receipt.location.Queue, false)
+// orderResult is what the order check says about one delivery.
+type orderResult int
+
+const (
+	inOrder orderResult = iota
+	overtaken
+	orderUnknown // a later message of its key may have been forgotten
+)
+
+// check judges a delivery, and returns the latest message of its key so far. A message without a place in the order only
+// counts towards the messages of its key.
+func (o *keyOrder) check(receipt *receipt, hasPlace bool, clockUncertainty time.Duration) (orderResult, lastOfKey) {
 	hasKey := receipt.flags.has(flagHasKey)
-	key := queue
+	key := tableKey(receipt.location.Broker, receipt.location.Queue, false)
 	if hasKey {
 		key = uint64(receipt.key)
 	}
@@ -120,14 +148,16 @@ func (o *keyOrder) check(receipt *receipt, hasPlace bool, clockUncertainty time.
 		last = o.takeOld(key)
 	}
 
-	// A key moves to another queue when the route changes, and the deliveries of two queues have no order.
-	followsLast := receipt.sequence > last.sequence || queue != last.queue
+	followsLast := receipt.sequence > last.sequence
 
 	// The clocks of two generators cannot tell which of two deliveries was first if these are close together.
 	isSimultaneous := receipt.generator != last.generator && receipt.at-last.at <= int64(clockUncertainty)
 
 	if hasPlace && followsLast {
-		last = lastOfKey{sequence: receipt.sequence, at: receipt.at, queue: queue, generator: receipt.generator, count: last.count}
+		last.sequence = receipt.sequence
+		last.at = receipt.at
+		last.location = receipt.location
+		last.generator = receipt.generator
 	}
 
 	last.count++
@@ -138,14 +168,20 @@ func (o *keyOrder) check(receipt *receipt, hasPlace bool, clockUncertainty time.
 		o.rotateGenerations()
 	}
 
-	return !hasPlace || followsLast || isSimultaneous
+	switch {
+	case hasPlace && !followsLast && !isSimultaneous:
+		return overtaken, last
+	case hasPlace && receipt.sequence < last.maybeDropped:
+		return orderUnknown, last
+	}
+	return inOrder, last
 }
 
 // takeOld removes a key from the old generation, and returns its last delivery. Any message follows that of an unknown key.
 func (o *keyOrder) takeOld(key uint64) lastOfKey {
 	last, ok := o.old[key]
 	if !ok {
-		return lastOfKey{sequence: -1}
+		return lastOfKey{sequence: -1, maybeDropped: o.highestDropped}
 	}
 
 	delete(o.old, key)
@@ -155,6 +191,10 @@ func (o *keyOrder) takeOld(key uint64) lastOfKey {
 // rotateGenerations drops the old generation of keys when the young generation is full.
 func (o *keyOrder) rotateGenerations() {
 	if o.messagesPerKey == 0 && len(o.young) >= o.limit {
+		for _, last := range o.old {
+			o.highestDropped = max(o.highestDropped, last.sequence)
+		}
+
 		o.old = o.young
 		o.young = map[uint64]lastOfKey{}
 	}

@@ -56,6 +56,7 @@ func (l *Ledger) RecordReadBack(read *ReadBack) {
 	l.readBack = true
 	for producer, account := range l.accounts {
 		account.recordAbsent(&read.Found[producer], l.seenUntil(read, account))
+		l.recordVisible(producer, &read.Found[producer])
 	}
 
 	for producer := range read.Altered {
@@ -101,6 +102,18 @@ func (a *account) recordAbsent(found *SequenceSet, seenUntil int64) {
 	}
 
 	addRanges(&a.unread, absent.Minus(&a.gone))
+}
+
+// recordVisible counts the messages of a producer that are in a topic although they were rolled back. No delivery shows
+// such a message if its groups are behind, or filter it out.
+func (l *Ledger) recordVisible(producer int, found *SequenceSet) {
+	account := l.accounts[producer]
+	for seq := range eachNumber(account.rolledBack.And(found)) {
+		if account.receivedUnacked.Add(seq) {
+			account.visible++
+			l.addViolation(storedViolation(results.KindVisible, producer, seq))
+		}
+	}
 }
 
 // recordAltered counts the stored messages of a producer that are not as they were sent.
@@ -195,6 +208,16 @@ func (l *Ledger) SnapshotAcked() []SequenceSet {
 	}
 
 	return acked
+}
+
+// MayBeHeldBack reports whether the absence of a message from the read-back proves nothing, because it may not have reached
+// its topic yet. A message that a consumer has received had reached it.
+func (l *Ledger) MayBeHeldBack(producer int, seq int64) bool {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	account := l.accounts[producer]
+	return account.deferred.Has(seq) && !account.disappeared.Has(seq)
 }
 
 // Locate returns what the ledger knows about an acknowledged message that is no longer in any queue: whether

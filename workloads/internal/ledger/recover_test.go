@@ -31,10 +31,10 @@ func TestRecoverLedger(t *testing.T) {
 		t.Errorf("%+v as of %v: %v", l, r.LedgerAsOf, r.Problems)
 	}
 
-	for count, want := range map[string]results.Coverage{"sent": results.NotChecked, "outOfOrder": results.Checked} {
+	for count, want := range map[string]bool{"sent": false, "outOfOrder": true} {
 		r = &results.Record{Dir: dir, Recovered: true, Points: []results.Point{{Ledger: map[string]int64{count: 0}}}}
 		Recover(r)
-		if r.Run.Coverage("", "outOfOrder") != want {
+		if r.Run.Count("", "outOfOrder").IsKnown() != want {
 			t.Errorf("with only %s in the timeline, the groups are %+v", count, r.Run.Ledger.Groups)
 		}
 	}

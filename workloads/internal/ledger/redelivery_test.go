@@ -356,7 +356,8 @@ func TestRepeatedDeliveries(t *testing.T) {
 			if f != c.want {
 				t.Errorf("got  %+v\nwant %+v", f, c.want)
 			}
-			if named := g.Lost + g.Duplicated + g.NotReplayed + min(g.Lost, *g.SkippedOffsets); int64(len(got.Violations)) > named {
+			skipped, _ := g.SkippedOffsets.Get()
+			if named := g.Lost + g.Duplicated + g.NotReplayed + min(g.Lost, skipped); int64(len(got.Violations)) > named {
 				t.Errorf("%d violations are named, %d counted", len(got.Violations), named)
 			}
 
@@ -497,7 +498,7 @@ func TestOrder(t *testing.T) {
 	}{
 		"keys": {Producer{Topic: "t"}, "*", 2,
 			[]got{{0, "a", 0, false}, {3, "a", 0, false}, {6, "b", 0, false}, {1, "a", 0, true}, {2, "a", 0, true}, {4, "a", 0, false}}},
-		"key moves": {Producer{Topic: "t"}, "*", 1, []got{{0, "a", 0, false}, {3, "a", 1, false}, {1, "a", 0, false}}},
+		"key moves": {Producer{Topic: "t"}, "*", 1, []got{{0, "a", 0, false}, {3, "a", 1, false}, {1, "a", 0, true}}},
 		"gaps":      {Producer{Topic: "t"}, "*", 1, []got{{5, "a", 0, false}, {9, "a", 0, false}}},
 		"queues": {Producer{Topic: "t"}, "*", 2,
 			[]got{{0, "", 0, false}, {3, "", 0, false}, {1, "", 1, false}, {2, "", 0, true}}},
@@ -544,7 +545,19 @@ func TestKeysWithoutEndAreBounded(t *testing.T) {
 	if n := len(o.young) + len(o.old); n > 2*limit {
 		t.Errorf("%d keys are remembered", n)
 	}
-	if o.check(&receipt{flags: flagHasKey, key: 3*limit - limit/2, sequence: 5}, true, 0) {
-		t.Error("a message out of order was not found")
+
+	for _, c := range []struct {
+		name          string
+		key, sequence int64
+		want          orderResult
+	}{
+		{"a late message of a remembered key", 3*limit - limit/2, 5, overtaken},
+		{"a late message of a forgotten key", 10, 6, orderUnknown},
+		{"the next late message of that key", 10, 7, orderUnknown},
+		{"a new message of a forgotten key", 11, 3 * limit, inOrder},
+	} {
+		if got, _ := o.check(&receipt{flags: flagHasKey, key: c.key, sequence: c.sequence}, true, 0); got != c.want {
+			t.Errorf("%s: result %d, want %d", c.name, got, c.want)
+		}
 	}
 }

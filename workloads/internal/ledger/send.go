@@ -1,6 +1,10 @@
 package ledger
 
-import "rmqbench/results"
+import (
+	"time"
+
+	"rmqbench/results"
+)
 
 // The result of a send and the first delivery of its message arrive in either order, because a consumer may get the
 // message before the producer gets the response. Whichever comes second settles the message:
@@ -41,12 +45,29 @@ func (l *Ledger) applySendEntry(account *account, entry *sendEntry) {
 			l.subscriptionOf(int(entry.producer), int(entry.subscriber)).filterOut(seq)
 		case kindRolledBack:
 			l.recordUnacked(account, seq, &account.rolledBack)
+			account.lastRollbackStep = max(account.lastRollbackStep, entry.dueStep)
 		case kindUnknown:
 			l.recordUnacked(account, seq, &account.unknown)
 		default:
 			l.recordUnacked(account, seq, &account.failed)
 		}
 	}
+}
+
+// LastRollbackDue returns by when the brokers must have checked the last undecided transaction that is to be rolled back,
+// in a topic with consumers. Until then, its message may still become visible. The result is before the run if there is none.
+func (l *Ledger) LastRollbackDue() time.Time {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	var step int64
+	for _, account := range l.accounts {
+		if len(account.subscriptions) > 0 {
+			step = max(step, account.lastRollbackStep)
+		}
+	}
+
+	return time.UnixMilli(step * dueStepMillis)
 }
 
 // recordSend records count messages from the sequence number first on. They may lie beyond numbers that were left out, or

@@ -351,7 +351,7 @@ func (s *simulation) end() {
 		want.Replayed, want.Redelivered = have.Replayed, g.again-have.Replayed
 
 		// Only the messages that never come are passed over, and the rewinds hide none of them.
-		if n := *have.SkippedOffsets; n != s.offsetsOf(g.left) {
+		if n, ok := have.SkippedOffsets.Get(); !ok || n != s.offsetsOf(g.left) {
 			s.t.Errorf("group %d skipped %d offsets, and %d messages were left out", i, n, len(g.left))
 		}
 

@@ -233,6 +233,8 @@ func (s *summarizer) addSubscription(account *account, subscription *subscriptio
 	counts.Duplicated += subscription.duplicated
 	counts.Copies += account.countCopies(subscription)
 	counts.OutOfOrder += subscription.outOfOrder
+	counts.OutOfOrderAcrossQueues += subscription.outOfOrderAcrossQueues
+	counts.OrderUnknown += subscription.orderUnknown
 	counts.Retried += subscription.retried
 	counts.Reprocessed += subscription.reprocessed
 	counts.Dead += subscription.dead.Len()

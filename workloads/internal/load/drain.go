@@ -124,8 +124,11 @@ func (d *drain) mayReceiveMore() bool {
 func (d *drain) areConsumersIdle() bool { return d.clock.Elapsed()-d.lastDelivery >= idleAfter }
 
 // awaitsDueTime reports whether a delayed message without a subscriber may not be in its topic yet, where the read-back
-// will look for it.
+// will look for it, or whether a broker may still check a transaction, and then ignore the rollback.
 func (d *drain) awaitsDueTime() bool {
+	if d.clock.Since(d.collector.ledger.LastRollbackDue()) < 0 {
+		return true
+	}
 	return d.canReadBack && d.clock.Since(d.collector.ledger.LastUnsubscribedDue()) < timerSlack
 }
 

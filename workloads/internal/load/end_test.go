@@ -80,7 +80,7 @@ func backlogIsNotLost(t *testing.T, broadcast bool) {
 		if missing < 50 || r.Ledger.Lost != 0 || r.Verdict.Status != results.Valid {
 			t.Errorf("received %d, lost %d, verdict %+v", r.Ledger.Received, r.Ledger.Lost, r.Verdict)
 		}
-		if got := r.Coverage("", results.KindLost); got != results.NotKnown || r.Ledger.Left != missing {
+		if got := r.Count("", results.KindLost); got.IsKnown() || !got.WasAttempted() || r.Ledger.Left != missing {
 			t.Errorf("the coverage of lost is %d, and %d are left", got, r.Ledger.Left)
 		}
 	})

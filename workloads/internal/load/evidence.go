@@ -49,6 +49,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 
 	m := co.collector.finish(co.cfg.Record, consumedAll)
 	run := m.Run
+	run.Ledger.RollbacksPending = co.collector.ledger.LastRollbackDue().Sub(co.clock.Start) > co.clock.StoppedAt()
 	run.Events = co.events.results()
 	run.Faults = co.faults.results()
 	if co.nodeDeath != nil {

@@ -156,7 +156,8 @@ phases:
 	if len(r.Faults) != 1 {
 		t.Fatalf("faults %+v, events %+v", r.Faults, r.Events)
 	}
-	if f := r.Faults[0]; f.AtMillis < 2000 || f.Ready != 1 || f.Probed() || !f.Unread || f.Gap[results.GapClient] < 700 {
+	if f := r.Faults[0]; f.AtMillis < 2000 || f.Ready != 1 || f.Probed() || f.MissingCount.IsKnown() ||
+		f.Gap[results.GapClient] < 700 {
 		t.Errorf("%+v", f)
 	}
 }
@@ -327,7 +328,7 @@ phases:
 		t.Errorf("(-one process +generators):\n%s", diff)
 	}
 
-	if got.Gap[results.GapClient] < 700 || got.Gap[results.GapConsume] < 700 || got.MissingCount != 3 ||
+	if got.Gap[results.GapClient] < 700 || got.Gap[results.GapConsume] < 700 || got.MissingCount != results.Counted(3) ||
 		got.Missing[0].Broker != "broker-a" ||
 		got.ForMillis != 2000 || len(got.Notes) != 3 || len(gotLive) < 4 {
 		t.Errorf("%+v\n%+v", got, gotLive)

@@ -126,7 +126,7 @@ func TestPlantAndFind(t *testing.T) {
 				c.want(&want)
 
 				got := r.Ledger
-				for i, n := range []*int64{new(int64), new(int64), &want.Lost, nil, nil} {
+				for i, n := range []results.Count{results.Counted(0), results.Counted(0), results.Counted(want.Lost), {}, {}} {
 					if check := results.ConsistencyChecks[i]; !cmp.Equal(got.Count(check), n) {
 						t.Errorf("%s (-want +got):\n%s", check, cmp.Diff(n, got.Count(check)))
 					}

@@ -165,7 +165,7 @@ func (c *lossCheck) readTopics(ctx context.Context) (*ledger.ReadBack, error) {
 // attributeMissing attributes each missing message to the first fault or outage after which it was missing.
 func (c *lossCheck) attributeMissing(ctx context.Context, unplanned []*results.Outage, read *ledger.ReadBack, readErr error) {
 	if readErr != nil {
-		c.markUnread(readErr)
+		c.explainUnread(readErr)
 		return
 	}
 
@@ -182,12 +182,18 @@ func (c *lossCheck) attributeMissing(ctx context.Context, unplanned []*results.O
 		f := &c.faults.watched[i]
 		attributeToOutagesBefore(f.AtMillis)
 		c.recordMissing(ctx, f, read.Found)
-		if f.MissingCount == 0 {
+
+		missing, isKnown := f.MissingCount.Get()
+		if !isKnown {
+			f.AddNotes(i18n.Coded("readBack.heldBack",
+				"some delayed or transactional messages were not in their topics, and may be missing or still held back"))
+		}
+		if missing == 0 {
 			continue
 		}
 
 		c.faults.notes = append(c.faults.notes, i18n.Coded("fault.missing",
-			"%d acknowledged messages were missing after %s %s", f.MissingCount, i18n.Term(f.Action), i18n.Term(f.Target)))
+			"%d acknowledged messages were missing after %s %s", missing, i18n.Term(f.Action), i18n.Term(f.Target)))
 		if slices.ContainsFunc(c.faults.watched[i+1:], isCorruption) {
 			f.AddNotes(i18n.Coded("fault.laterCorruption", "a later corruption may have destroyed them"))
 		}
@@ -196,12 +202,10 @@ func (c *lossCheck) attributeMissing(ctx context.Context, unplanned []*results.O
 	attributeToOutagesBefore(math.MaxInt64)
 }
 
-// markUnread records with each fault that nobody knows whether messages are missing after it.
-func (c *lossCheck) markUnread(readErr error) {
+// explainUnread notes with each fault why nobody knows whether messages are missing after it.
+func (c *lossCheck) explainUnread(readErr error) {
 	for i := range c.faults.watched {
 		f := &c.faults.watched[i]
-		f.Unread = true
-
 		switch {
 		case !errors.Is(readErr, readback.ErrUnsupported):
 			f.AddNotes(i18n.Coded("readBack.failed", "the check for missing messages failed: %v", readErr))
@@ -217,11 +221,11 @@ func (c *lossCheck) attributeToOutage(ctx context.Context, o *results.Outage, fo
 	var f watchedFault
 	c.collector.view(func(a *accounting.Aggregator) { f.acked = a.AckedBy(o) })
 	c.recordMissing(ctx, &f, found)
-	o.Missing = new(f.MissingCount)
+	o.Missing = f.MissingCount
 
-	if f.MissingCount > 0 {
+	if missing, ok := o.Missing.Get(); ok && missing > 0 {
 		c.faults.notes = append(c.faults.notes, i18n.Coded("outage.missing",
-			"%d acknowledged messages were missing after the outage of %s at %s", f.MissingCount, o.BrokerName(),
+			"%d acknowledged messages were missing after the outage of %s at %s", missing, o.BrokerName(),
 			i18n.Micros(o.AtMillis*1000)))
 	}
 }
@@ -230,23 +234,33 @@ func isCorruption(f watchedFault) bool { return f.Action == string(faults.Corrup
 
 // recordMissing records the messages that were acknowledged by the end of the fault and are not in found, which is indexed
 // by producer. It adds these messages to found, so that later faults are not blamed for them as well.
+//
+// An absent message that a broker may still hold back is neither missing nor safe, for this fault and for all later ones.
 func (c *lossCheck) recordMissing(ctx context.Context, f *watchedFault, found []ledger.SequenceSet) {
-	for producer := range found {
-		if layout.HoldsBack(c.groupOfProducer(producer)) {
-			continue
-		}
+	var count int64
+	isComplete := true
 
+	for producer := range found {
+		var missing ledger.SequenceSet
 		for from, to := range f.acked[producer].Minus(&found[producer]) {
 			for seq := from; seq < to; seq++ {
-				f.MissingCount++
+				if c.collector.ledger.MayBeHeldBack(producer, seq) {
+					isComplete = false
+					continue
+				}
+
+				missing.Add(seq)
 				if len(f.Missing) < results.MaxViolations {
 					f.Missing = append(f.Missing, c.locateMissing(ctx, producer, seq))
 				}
 			}
 		}
 
-		found[producer].Union(&f.acked[producer])
+		count += missing.Len()
+		found[producer].Union(&missing)
 	}
+
+	f.MissingCount = results.CountedIf(count, isComplete)
 }
 
 // groupOfProducer returns the producer group of a producer, which is given by its number in the run.

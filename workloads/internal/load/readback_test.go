@@ -70,7 +70,7 @@ func TestAbortSkipsReadBack(t *testing.T) {
 	co.collector.ledger = ledger.New(co.layout.LedgerConfig())
 	co.faults.addFault(results.Fault{Action: "kill"}, nil)
 	co.newLossCheck().run(t.Context(), nil)
-	if !co.faults.watched[0].Unread {
+	if co.faults.watched[0].MissingCount.IsKnown() {
 		t.Error("no message is missing, although nobody has looked")
 	}
 }
@@ -83,8 +83,8 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 	for _, c := range []struct {
 		action             faults.Action
 		minOffset, missing int64
-		want               *int64
-	}{{faults.Kill, 0, 1, new(int64(1))}, {faults.Kill, 1, 0, nil}, {faults.Corrupt, 1, 1, new(int64(1))}} {
+		want               results.Count
+	}{{faults.Kill, 0, 1, results.Counted(1)}, {faults.Kill, 1, 0, results.Count{}}, {faults.Corrupt, 1, 1, results.Counted(1)}} {
 		minOffset, want := c.minOffset, c.want
 		cfg := configOf(newTarget(), simplePlan(1, time.Second))
 		cfg.Admin = trimmedTopic{min: minOffset}
@@ -110,9 +110,55 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
 			t.Errorf("queue from %d: %+v", minOffset, got)
 		}
-		if f := &co.faults.watched[0]; f.MissingCount != c.missing || f.Unread != (want == nil) ||
-			len(co.faults.notes) != int(c.missing) {
+		if f := &co.faults.watched[0]; f.MissingCount != want || len(co.faults.notes) != int(c.missing) {
 			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
+		}
+	}
+}
+
+// The topic has only message 1. Message 0 is a half message, which is missing only if it had reached its topic.
+func TestReadBackOfTransactions(t *testing.T) {
+	t.Parallel()
+
+	for name, c := range map[string]struct {
+		ends        [2]driver.TxAction
+		isDelivered bool
+		missing     results.Count
+		visible     int64
+	}{
+		"absent, and perhaps held back": {ends: [2]driver.TxAction{driver.TxCommit, driver.TxCommit}},
+		"absent after its delivery":     {[2]driver.TxAction{driver.TxCommit, driver.TxCommit}, true, results.Counted(1), 0},
+		"all commits are found":         {[2]driver.TxAction{driver.TxRollback, driver.TxCommit}, false, results.Counted(0), 0},
+		"a rollback is found":           {[2]driver.TxAction{driver.TxRollback, driver.TxRollback}, false, results.Counted(0), 1},
+	} {
+		cfg := configOf(newTarget(), simplePlan(1, time.Second))
+		cfg.Admin = trimmedTopic{}
+		co := idleCoordinator(t, cfg)
+		co.layout.Run = 1
+
+		config := co.layout.LedgerConfig()
+		config.Producers[0].Transactional = true
+		l := ledger.New(config)
+		j := ledger.NewJournal(config)
+		co.collector.ledger = l
+
+		for seq, end := range c.ends {
+			m := &driver.Message{Sequence: int64(seq), Body: make([]byte, payload.IdentitySize), Transaction: end, Check: end}
+			payload.Stamp(m.Body, payload.Identity{Run: 1, Sequence: m.Sequence})
+			j.RecordSend(m)
+			j.RecordResult(m, &driver.Result{Broker: "b", Offset: -1}, 0)
+			if c.isDelivered {
+				j.RecordDelivery(0, &driver.Received{Broker: "b", Offset: m.Sequence, Body: m.Body}, 1)
+			}
+		}
+		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
+
+		co.faults.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
+		must(t, co.newLossCheck().run(t.Context(), nil))
+
+		missing := co.faults.watched[0].MissingCount
+		if visible := l.Finish([]bool{true}).Visible; missing != c.missing || visible != c.visible {
+			t.Errorf("%s: %v missing and %d visible, want %v and %d", name, missing, visible, c.missing, c.visible)
 		}
 	}
 }

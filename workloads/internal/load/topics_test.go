@@ -99,8 +99,8 @@ func TestTopicCount(t *testing.T) {
 				t.Errorf("ledger %+v", l)
 			}
 
-			for _, n := range []*int64{l.OffsetConflicts, l.OffsetMismatches, l.SkippedOffsets, l.Disappeared} {
-				if n == nil || *n != 0 {
+			for _, n := range []results.Count{l.OffsetConflicts, l.OffsetMismatches, l.SkippedOffsets, l.Disappeared} {
+				if n != results.Counted(0) {
 					t.Errorf("consistency %+v, violations %+v", l.Consistency, l.Violations)
 				}
 			}

@@ -10,6 +10,9 @@ import (
 	"rmqbench/workloads/driver"
 )
 
+const orderedKeys = "producers: {shop: {keys: uniform, ordered: true}}\nconsumers: {billing: {mode: orderly}}\n" +
+	"thresholds: [outOfOrder == 0]"
+
 const (
 	twoGroups   = "consumers: {billing: , audit: }\n"
 	noConsumers = "consumers:\n"
@@ -236,7 +239,7 @@ func TestLoss(t *testing.T) {
 func TestOtherAnomalies(t *testing.T) {
 	compareOffsets := func(n int64) func(*world) {
 		return func(w *world) {
-			w.Run.Ledger.OffsetMismatches = new(int64(0))
+			w.Run.Ledger.OffsetMismatches = results.Counted(0)
 			w.Run.Ledger.OffsetsCompared = n
 		}
 	}
@@ -268,8 +271,37 @@ func TestOtherAnomalies(t *testing.T) {
 			happens: func(w *world) { w.group("audit").OutOfOrder = 2 },
 			want:    fail, says: lines{"refuted outOfOrder == 0: 2. Blame the client"},
 		}, {
+			name: "keys change their queue", workload: orderedKeys,
+			happens: func(w *world) {
+				w.group("billing").OutOfOrder = 5
+				w.group("billing").OutOfOrderAcrossQueues = 4
+			},
+			want: fail, says: lines{"refuted outOfOrder == 0: 5 (4 because their keys changed their queue)", "leaves or joins the route"},
+		}, {
+			name:     "the run ends before a transaction check",
+			workload: "producers: {shop: {transaction: {commit: 90%, unknown: 10%, check: {rollback: 100%}}}}\nconsumers: {billing: }",
+			happens: func(w *world) {
+				w.Run.Ledger.Acked = -5 // phases count rolled-back messages as acknowledged
+				w.Run.Ledger.RolledBack = 5
+				w.Run.Ledger.RollbacksPending = true
+			},
+			want: inconclusive, says: lines{"unknown visible == 0: 0, but the run ended before the last transaction check"},
+		}, {
+			name: "the order check has forgotten keys", workload: orderedKeys,
+			happens: func(w *world) { w.group("billing").OrderUnknown = 3 },
+			want:    inconclusive, says: lines{"unknown outOfOrder == 0: 0, but the order of 3 is not known"},
+		}, {
+			name:     "failed messages may be in a dead letter queue that was not read",
+			workload: "consumers: {billing: {fail: {share: 1%}}}\nthresholds: [dead == 0, lost <= 10]",
+			happens: func(w *world) {
+				w.group("billing").Unretried = 2
+				w.group("billing").Left = 2
+				w.Groups[0].DeadLettersUnread = true
+			},
+			want: inconclusive, says: lines{"unknown dead == 0: 0, but 2 not accounted for", "may read the dead letter queue"},
+		}, {
 			name:    "two messages have the same offset",
-			happens: func(w *world) { w.Run.Ledger.OffsetConflicts = new(int64(1)) },
+			happens: func(w *world) { w.Run.Ledger.OffsetConflicts = results.Counted(1) },
 			want:    fail, says: lines{"refuted offsetConflicts == 0: 1. Blame the target", "consistency check failed"},
 		},
 		{

@@ -149,13 +149,16 @@ func (c *Case) withoutValue(threshold workloads.Threshold) evaluation {
 // evaluateCount evaluates a threshold on a count of the ledger. It is proven only if it would also hold with every message
 // whose fate is not known.
 func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
-	if c.Run.Coverage(threshold.Group, threshold.Metric) == results.NotChecked {
+	if !c.Run.Count(threshold.Group, threshold.Metric).WasAttempted() {
 		return nothingToCheck(threshold)
 	}
 
 	ledger := &c.Run.Ledger
 	count, _ := ledger.Value(threshold.Group, threshold.Metric)
 	result := newEvaluation(threshold, float64(count), FormatValue(threshold, float64(count)))
+	if moved := ledger.OutOfOrderAcrossQueues(threshold.Group); threshold.Metric == results.KindOutOfOrder && moved > 0 {
+		result.Actual = i18n.Coded("actual.keysMoved", "%s (%s because their keys changed their queue)", result.Actual, i18n.Count(moved))
+	}
 	if !result.Passed {
 		return result
 	}
@@ -167,15 +170,6 @@ func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
 			actual := i18n.Coded("actual.opaqueFilter", "not known: only the broker can evaluate an SQL filter")
 			return unknownEvaluation(threshold, actual, i18n.None)
 		}
-
-		if unaccounted := ledger.Unaccounted(threshold.Group); !threshold.Holds(float64(count + unaccounted)) {
-			return unknownEvaluation(threshold, describeUnaccounted(result.Actual, unaccounted), c.adviseLongerDrain(0))
-		}
-	case results.KindNotReplayed:
-		if notReached, _ := ledger.Value(threshold.Group, "notReached"); !threshold.Holds(float64(count + notReached)) {
-			actual := i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", result.Actual, notReached)
-			return unknownEvaluation(threshold, actual, c.adviseLongerDrain(0))
-		}
 	case results.KindOffsetMismatch:
 		// This check is a sample by design, so the threshold stays proven, and only the size of the sample is added.
 		if ledger.OffsetsCompared < ledger.Received {
@@ -184,7 +178,28 @@ func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
 		}
 	}
 
+	if undecided := ledger.Undecided(threshold.Group, threshold.Metric); !threshold.Holds(float64(count + undecided)) {
+		actual, advice := c.explainUndecided(threshold.Metric, result.Actual, undecided)
+		return unknownEvaluation(threshold, actual, advice)
+	}
 	return result
+}
+
+// explainUndecided adds to what a check has found how many messages it could not decide, and returns the step that would.
+func (c *Case) explainUndecided(metric string, found i18n.Message, undecided int64) (actual, advice i18n.Message) {
+	switch metric {
+	case results.KindNotReplayed:
+		actual = i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", found, undecided)
+		return actual, c.adviseLongerDrain(0)
+	case results.KindVisible:
+		actual = i18n.Coded("actual.rollbacksPending", "%s, but the run ended before the last transaction check was due", found)
+		return actual, i18n.Coded("advice.transactionCheck",
+			"let the drain phase last longer than transactionTimeOut and transactionCheckInterval together")
+	case results.KindOutOfOrder:
+		actual = i18n.Coded("actual.orderUnknown", "%s, but the order of %s is not known", found, i18n.Count(undecided))
+		return actual, i18n.Coded("advice.fewerKeys", "use fewer keys or more producers, so that the run can remember every key")
+	}
+	return describeUnaccounted(found, undecided), c.adviseLongerDrain(0)
 }
 
 // covers reports whether the consumer group that a threshold names includes a group. The empty name stands for all groups.

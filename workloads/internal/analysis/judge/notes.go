@@ -17,7 +17,7 @@ func (r *review) workloadNotes() (notes []i18n.Message) {
 		}
 	}
 
-	notes = slices.Concat(notes, r.oneWayNotes(), r.consumerOnlyNotes(), r.Run.Ledger.FailedChecks())
+	notes = slices.Concat(notes, r.oneWayNotes(), r.consumerOnlyNotes(), r.orderNotes(), r.Run.Ledger.FailedChecks())
 	if err := r.ReadBackErr; err != nil {
 		notes = append(notes, i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
 	}
@@ -30,6 +30,15 @@ func (r *review) workloadNotes() (notes []i18n.Message) {
 	}
 
 	return notes
+}
+
+// orderNotes explains messages that were out of order although each queue may have kept its order.
+func (r *review) orderNotes() []i18n.Message {
+	if r.Run.Ledger.OutOfOrderAcrossQueues("") == 0 {
+		return nil
+	}
+	return []i18n.Message{i18n.Coded("order.keysMoved", "keys changed their queue, and their later messages overtook earlier ones; "+
+		"producers choose another queue for a key when a broker leaves or joins the route")}
 }
 
 // oneWayNotes says what is known of the messages that were sent one-way.

@@ -255,6 +255,8 @@ func (r *review) evaluateThreshold(index int, threshold workloads.Threshold) eva
 		return r.evaluateErrors(threshold)
 	case threshold.Metric == results.MetricUnrecovered:
 		return r.evaluateServing(threshold)
+	case threshold.Metric == "dead":
+		return r.evaluateDeadLetters(threshold)
 	case threshold.Metric == results.KindLost:
 		return r.evaluateLoss(threshold)
 	case threshold.Metric == results.CountNoResult:
@@ -286,6 +288,16 @@ func (r *review) evaluateLoss(threshold workloads.Threshold) evaluation {
 	lacksReadBack := r.ReadBackErr != nil || r.Expired || r.CannotRead
 	if skipped := r.countSkipped(threshold.Group); result.Passed && skipped > 0 && lacksReadBack {
 		return unknownEvaluation(threshold, describeUnaccounted(result.Actual, skipped), r.adviseOnLoss(threshold.Group))
+	}
+	return result
+}
+
+// evaluateDeadLetters evaluates a threshold on dead letters. A message that may be one is also unaccounted for, so the same
+// step settles both checks.
+func (r *review) evaluateDeadLetters(threshold workloads.Threshold) evaluation {
+	result := r.evaluateWhole(threshold)
+	if result.Open && !result.inapplicable {
+		result.Advice = r.adviseOnLoss(threshold.Group)
 	}
 	return result
 }

@@ -355,7 +355,7 @@ func (w *world) recordDeliveries() {
 	l.Lost = l.LostUnsubscribed
 	for i := range l.Groups {
 		g := &l.Groups[i]
-		g.Received = l.Acked + w.backlog - g.Lost - g.Left - g.Skipped
+		g.Received = l.Acked + w.backlog + g.Unretried - g.Lost - g.Left - g.Skipped
 		g.Expected = cmp.Or(g.Expected, l.Acked+w.backlog)
 		l.Received += g.Received
 		l.Lost += g.Lost

@@ -98,8 +98,8 @@ func Attribute(run *results.Run, ranges []outage.Range) {
 	for k := range run.Outages {
 		o := &run.Outages[k]
 		o.Fault = findCause(run.Faults, o)
-		if f := run.FaultOf(*o); f != nil && !f.Unread && o.Clients == results.Producers {
-			o.Missing = new(f.MissingCount)
+		if f := run.FaultOf(*o); f != nil && o.Clients == results.Producers {
+			o.Missing = f.MissingCount
 		}
 	}
 
@@ -234,7 +234,7 @@ func prolongOutages(run *results.Run, client results.Outage, hasSameCause func(r
 	run.Outages[index] = prolonged
 
 	run.Outages = slices.DeleteFunc(run.Outages, func(o results.Outage) bool {
-		hasOwnLoss := o.Fault == nil && o.Missing != nil && *o.Missing > 0
+		hasOwnLoss := o.Fault == nil && o.Missing.IsPositive()
 		hasOwnCause := (o.Fault != nil || o.Disruption != nil) && !hasSameCause(o)
 		isPart := prolonged.Contains(o) && !hasOwnLoss && !hasOwnCause && !o.Unrecovered
 		if isPart {

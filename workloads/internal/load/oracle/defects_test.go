@@ -379,7 +379,7 @@ var defects = []defect{
 		mutation: mutation.Mutation{
 			Package: inJudge,
 			Func:    "Case.evaluateCount",
-			Old:     "$unaccounted := $ledger.Unaccounted($t.Group); !$t.Holds(float64($count + $unaccounted))",
+			Old:     "$undecided := $ledger.Undecided($t.Group, $t.Metric); !$t.Holds(float64($count + $undecided))",
 			New:     "§ && !ACTIVE",
 		},
 	},

@@ -54,7 +54,7 @@ func checkFieldCoverage(t *testing.T, rules map[string]bool) {
 		case exemptions[field] != "", some(neverWritten, func(end string) bool { return strings.HasSuffix(field, end) }):
 		case kind == reflect.Pointer, kind == reflect.Slice:
 			walk(field, of.Elem())
-		case kind == reflect.Struct && of != reflect.TypeFor[time.Time]():
+		case kind == reflect.Struct && of != reflect.TypeFor[time.Time]() && of != reflect.TypeFor[results.Count]():
 			for f := range of.Fields() {
 				if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "-" && f.IsExported() {
 					if name == "" && !f.Anonymous {

@@ -142,7 +142,7 @@ func (p *properties) checkNoFalseAccusation() {
 		"misrouted":   altered + misrouted,
 		"disappeared": count(p.messages, (*message).isGone),
 		"duplicated":  count(p.deliveries, func(d *delivery) bool { return d.message != nil }) - len(p.first),
-		"visible":     count(p.deliveries, func(d *delivery) bool { return d.message != nil && d.rollsBack }),
+		"visible":     count(p.messages, func(m *message) bool { return m.rollsBack && (m.copies > 0 || m.destroyed) }),
 		"early":       count(p.deliveries, func(d *delivery) bool { return d.message != nil && d.handed < d.due }),
 	}
 	if !p.misbehaved {

@@ -74,20 +74,27 @@ func (r *reference) canReadBack() bool {
 func (r *reference) checkKeyOrder(n node, c *consumerGroup, firsts []receipt) {
 	n.equal("unordered", !some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && p.kind == "ordered" }))
 
-	// A broker promises order only for what it has acknowledged at the first attempt, and only within a queue.
+	// Only what was acknowledged at the first attempt has a place in the order of its key, in whichever queue it is.
 	may := where(firsts, func(d receipt) bool {
 		return d.group.kind == "ordered" && r.isAcked(d.message) && d.resent == never && d.attempt == 0
 	})
 	must := where(may, func(d receipt) bool { return !r.passedOver[c.name][d.place] })
-	overtaken := func(placed []receipt, by time.Duration) int {
+	overtaken := func(placed []receipt, by time.Duration, from func(a, b place) bool) int {
 		return count(placed, func(d receipt) bool {
 			return some(placed, func(o receipt) bool {
 				isSameKey := o.producer == d.producer && o.key == d.key && o.subscriber == d.subscriber
-				return isSameKey && o.place.at(0) == d.place.at(0) && o.at+by <= d.at && o.sequence > d.sequence
+				return isSameKey && from(o.place, d.place) && o.at+by <= d.at && o.sequence > d.sequence
 			})
 		})
 	}
-	n.within("outOfOrder", overtaken(must, 1), overtaken(may, 0)) // after a pause, all handlers continue at the same time
+	anyQueue := func(_, _ place) bool { return true }
+	sameQueue := func(a, b place) bool { return a.at(0) == b.at(0) }
+	otherQueue := func(a, b place) bool { return !sameQueue(a, b) }
+
+	// After a pause, all handlers continue at the same time.
+	all := n.within("outOfOrder", overtaken(must, 1, anyQueue), overtaken(may, 0, anyQueue))
+	n.within("outOfOrderAcrossQueues", all-overtaken(may, 0, sameQueue), min(all, overtaken(may, 0, otherQueue)))
+	n.equal("orderUnknown", 0) // no scenario has more keys than the ledger remembers
 }
 
 // checkFetchOrder checks the skipped offsets and backward steps of a group, given its deliveries without the retries.

@@ -1,6 +1,9 @@
 package oracle
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // faultWatch is for how long after its end a fault is watched, at least.
 const faultWatch = 5 * sec
@@ -16,7 +19,7 @@ func (r *reference) checkFault(n node, e event) {
 		n.equal(name, e.broker)
 	}
 
-	n.equal("unread", !r.canReadBack())
+	r.checkMissingIsKnown(n, "missingCount", e.at)
 	gone := r.gone()
 	n.require("missing", len(n.list("missing")) == min(n.count("missingCount"), 100), "an example for each")
 
@@ -30,11 +33,24 @@ func (r *reference) checkFault(n node, e event) {
 	r.checkClientSteps(n)
 }
 
+// checkMissingIsKnown checks that the count of the messages that are missing after a time is 0 only if a read has found all
+// of them, and has no number only if a read need not have.
+func (r *reference) checkMissingIsKnown(n node, name string, at time.Duration) {
+	heldBack := where(r.sent, func(m *message) bool { return r.isAcked(m) && m.isDeferred() && !r.wasReceived(m) })
+	if n.values[name] == nil {
+		n.require(name, !r.canReadBack() || len(heldBack) > 0, "a number")
+		return
+	}
+
+	isAbsent := func(m *message) bool { return m.copies == 0 && m.done < at }
+	n.require(name, r.canReadBack() && (n.count(name) > 0 || !some(heldBack, isAbsent)), nil)
+}
+
 // gone returns the acknowledged messages that reading the topics back shows to be missing. Delayed and half messages may
-// not be in their topic yet.
+// not be in their topic yet, unless they were received.
 func (r *reference) gone() []*message {
 	return where(r.sent, func(m *message) bool {
-		return r.canReadBack() && r.isAcked(m) && m.copies == 0 && !m.group.isHeldBack()
+		return r.canReadBack() && r.isAcked(m) && m.copies == 0 && (!m.isDeferred() || r.wasReceived(m))
 	})
 }
 

@@ -34,7 +34,7 @@ func (r *reference) checkLedger() {
 	n.equal("rolledBack", count(r.sent, r.isRolledBack))
 	n.equal("failedReceived", count(received, r.isFailed))
 	n.equal("unknownReceived", count(received, r.isUnknown))
-	n.equal("visible", count(received, r.isRolledBack))
+	r.checkRollbacks(n, received)
 	n.equal("resent", count(r.sent, func(m *message) bool { return m.resent != never && r.isKnown(m.generator, m.resent) }))
 	r.checkUnsubscribed(n)
 	n.equal("corrupt", count(r.receipts, func(d receipt) bool { return d.corrupt }))
@@ -80,6 +80,29 @@ func (r *reference) checkLedger() {
 	}
 }
 
+// checkRollbacks checks the rolled-back messages that were delivered or read back, and that the run has waited for the
+// transaction checks or says that it has not.
+func (r *reference) checkRollbacks(n node, received []*message) {
+	isVisible := func(m *message) bool { return r.isRolledBack(m) && (r.wasReceived(m) || m.copies > 0) }
+	n.within("visible", count(received, r.isRolledBack), count(r.sent, isVisible))
+
+	const checkedWithin = 500 * ms // transactionTimeOut and transactionCheckInterval
+	const resolution = 21 * ms     // of the ledger's due times
+	isPendingAt := func(at time.Duration) bool {
+		return some(r.sent, func(m *message) bool {
+			hasConsumers := some(r.consumers, func(c *consumerGroup) bool { return c.topic == m.group.topic })
+			return hasConsumers && r.isRolledBack(m) && m.undecided && m.done+checkedWithin > at
+		})
+	}
+
+	if n.flag("rollbacksPending") {
+		usedWholeDrain := r.stop >= r.planned[len(r.planned)-1].to
+		n.require("rollbacksPending", r.cutShort || (usedWholeDrain && isPendingAt(r.stop-resolution)), false)
+	} else {
+		n.require("rollbacksPending", !isPendingAt(r.stop+resolution), true)
+	}
+}
+
 // isDeferred reports whether the target chooses when m reaches its queue, so that no read can prove that it never will.
 func (m *message) isDeferred() bool { return m.due > 0 || m.group.kind == "transaction" }
 
@@ -119,6 +142,11 @@ func (n node) equalIfChecked(name string, checked bool, want int) {
 	}
 }
 
+// unretried counts the failed messages of the ledger or of one of its groups that may yet become dead letters.
+func unretried(n node) int {
+	return n.count("unretried") + sum(n.list("groups"), func(g node) int { return g.count("unretried") })
+}
+
 // isMeasured reports whether a count of the ledger or of one of its groups is a result: it found something, or could have.
 func (r *reference) isMeasured(n node, name string) bool {
 	switch {
@@ -129,10 +157,12 @@ func (r *reference) isMeasured(n node, name string) bool {
 		return true
 	case name == "lost":
 		return unaccounted(n) == 0 && !r.hasOpaqueGroup(n) && n.count("acked")+n.count("expected") > 0 && !r.isBlind()
+	case name == "dead" && unretried(n) > 0:
+		return false
 	case name == "early":
 		return r.knowsDueTimes() && some(r.receipts, func(d receipt) bool { return d.message != nil && d.due > 0 })
 	case name == "visible":
-		return n.count("rolledBack") > 0 && len(r.consumers) > 0
+		return n.count("rolledBack") > 0 && len(r.consumers) > 0 && !n.flag("rollbacksPending")
 	}
 
 	return n.count("received") > 0 || (name == "received" && len(r.consumers) > 0)
@@ -315,7 +345,7 @@ func (r *reference) checkViolations(ledger node) {
 		case "early":
 			holds = holds && some(deliveries, func(d receipt) bool { return d.at < d.due })
 		case "visible":
-			holds = holds && named[0].rollsBack && deliveries != nil
+			holds = holds && named[0].rollsBack && (deliveries != nil || (group == "" && named[0].copies > 0))
 		case "disappeared":
 			holds = holds && named[0].copies == 0
 		}

@@ -324,15 +324,19 @@ func (r *reference) checkMissing() {
 	gone := r.gone()
 	fault := r.run.element("faults", 0)
 	var until time.Duration
-	r.missing = fault.within("missingCount", 0, len(gone))
+	r.missing = fault.count("missingCount")
 
 	for _, f := range r.faults {
 		until = min(f.to+faultWatch, r.stop)
 	}
 
 	for _, n := range r.run.list("outages") {
-		isKnown := r.canReadBack() && n.text("clients") == "producers"
-		n.require("missing", (n.values["missing"] != nil) == isKnown, isKnown)
+		isKnown := n.values["missing"] != nil
+		if n.text("clients") == "producers" {
+			r.checkMissingIsKnown(n, "missing", r.start+ms*time.Duration(n.count("atMillis")))
+		} else {
+			n.equal("missing", nil)
+		}
 		if isKnown && n.values["fault"] != nil {
 			n.equal("missing", fault.count("missingCount"))
 		} else if isKnown {

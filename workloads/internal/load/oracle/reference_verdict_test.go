@@ -42,7 +42,8 @@ func (r *reference) allThresholds() []threshold {
 	ledger := r.run.child("ledger")
 	for _, metric := range append([]string{"lost", "corrupt", "misrouted", "visible", "early"}, consistencyChecks...) {
 		mayBeLost := metric == "lost" && unaccounted(ledger) > 0 && !r.isBlind() && some(r.sent, r.isAcked)
-		add(threshold{metric: metric, cmp: "=="}, r.isMeasured(ledger, metric) || mayBeLost)
+		mayBeVisible := metric == "visible" && ledger.flag("rollbacksPending")
+		add(threshold{metric: metric, cmp: "=="}, r.isMeasured(ledger, metric) || mayBeLost || mayBeVisible)
 	}
 	return all
 }
@@ -313,6 +314,9 @@ func (r *reference) checkLedgerThreshold(n node, t threshold) {
 	wasPromised := counts.count("acked") > 0 || counts.count("expected") != 0
 	if t.metric == "lost" && (v > 0 || (unaccounted(counts) > 0 && wasPromised)) && !r.isBlind() {
 		open = r.hasOpaqueGroup(counts) || !t.holds(v+float64(unaccounted(counts)))
+	}
+	if t.metric == "dead" && unretried(counts) > 0 {
+		open = !t.holds(v + float64(unretried(counts)))
 	}
 	if t.metric == "lost" && !r.canReadBack() { // a message that a rewind has skipped needs a read-back too
 		open = open || counts.count("skipped")+sum(counts.list("groups"), func(g node) int { return g.count("skipped") }) > 0
