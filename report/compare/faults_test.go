@@ -73,6 +73,8 @@ func TestCompareFaults(t *testing.T) {
 					Action: "kill", Target: "any master", Role: "master", AtMillis: int64(i+1) * 10_000,
 					Gap:   map[string]int64{"server": ms, "client": 15_000, "learn": 15_000 - ms},
 					Steps: []results.FaultStep{{Name: "served", AfterMicros: ms * 1000, Source: "new client"}},
+
+					MissingCount: results.Counted(0),
 				})
 			}
 			r.Faults = append(r.Faults, results.Fault{Action: "died", Target: "broker-a", Gap: map[string]int64{}}) // not observed

@@ -110,6 +110,16 @@ type TailReader interface {
 	MessagesFrom(ctx context.Context, topic string, from map[Queue]int64, f func(*Received)) error
 }
 
+// QueueProber writes to single queues, and reads from them. Without it, the probe after the load tests only whether each
+// broker accepts sends.
+type QueueProber interface {
+	// WritableQueues returns the queues of topic to which producers may send.
+	WritableQueues(ctx context.Context, topic string) ([]Queue, error)
+	// SendToQueue sends a plain message to a queue, without retries. If it is acknowledged, readBack tries once to read it from
+	// there. readBack waits only while the broker reports that it has not made all stored messages readable.
+	SendToQueue(ctx context.Context, topic string, q Queue, key, body string) (readBack func(context.Context) error, err error)
+}
+
 // DeadLetterReader reads dead letter queues. Without it, the dead letters of a run count as not
 // consumed.
 type DeadLetterReader interface {

@@ -11,6 +11,9 @@
 # consumer or the broker stopped before they were committed; that is allowed.
 # The end-to-end latency shows how long a queue pauses when another consumer
 # takes it over: the new one has to get the lock first.
+#
+# With several masters, the restart moves keys to other queues, and their later
+# messages can overtake earlier ones. The run then fails, and says so.
 
 description: "orders created, paid, shipped, received: strict order per order, through rebalances and a broker restart"
 

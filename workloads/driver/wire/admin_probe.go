@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -77,21 +78,8 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 	}
 	defer conn.Close()
 
-	header := protocol.SendMessageRequestHeader{
-		ProducerGroup:         probeGroup,
-		Topic:                 topic,
-		DefaultTopic:          protocol.TopicAutoCreate,
-		DefaultTopicQueueNums: 1,
-		BornTimestamp:         time.Now().UnixMilli(),
-		BrokerName:            broker,
-		Properties:            string(appendProperties(nil, "", "")),
-	}
-
-	resp, err := conn.Invoke(ctx, &protocol.Command{
-		Code:   protocol.CodeSendMessageV2,
-		Header: &header,
-		Body:   []byte("rmqbench: is anybody there?"),
-	})
+	queue := protocol.MessageQueue{Topic: topic, BrokerName: broker}
+	resp, err := conn.Invoke(ctx, newProbeSend(queue, "", "rmqbench: is anybody there?"))
 	if err == nil {
 		err = responseError(resp)
 	}
@@ -100,6 +88,91 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 	}
 
 	return nil
+}
+
+func newProbeSend(q protocol.MessageQueue, key, body string) *protocol.Command {
+	header := &protocol.SendMessageRequestHeader{
+		ProducerGroup:         probeGroup,
+		Topic:                 q.Topic,
+		QueueID:               q.QueueID,
+		DefaultTopic:          protocol.TopicAutoCreate,
+		DefaultTopicQueueNums: 1,
+		BornTimestamp:         time.Now().UnixMilli(),
+		BrokerName:            q.BrokerName,
+		Properties:            string(appendProperties(nil, key, "")),
+	}
+	return &protocol.Command{Code: protocol.CodeSendMessageV2, Header: header, Body: []byte(body)}
+}
+
+var _ driver.QueueProber = (*Admin)(nil)
+
+// WritableQueues implements driver.QueueProber.
+func (a *Admin) WritableQueues(ctx context.Context, topic string) ([]driver.Queue, error) {
+	r, err := a.nameServers.fetchRoute(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+
+	var queues []driver.Queue
+	for _, q := range r.writable {
+		queues = append(queues, queueOf(q.MessageQueue))
+	}
+	return queues, nil
+}
+
+// SendToQueue implements driver.QueueProber. It looks up the master each time, because that may have changed.
+func (a *Admin) SendToQueue(
+	ctx context.Context, topic string, q driver.Queue, key, body string,
+) (readBack func(context.Context) error, err error) {
+	addr, err := a.Master(ctx, topic, q.Broker)
+	if err != nil {
+		return nil, err
+	}
+	if addr == "" {
+		return nil, errNoMaster
+	}
+
+	queue := routedQueue{protocol.MessageQueue{Topic: topic, BrokerName: q.Broker, QueueID: q.ID}, addr}
+	resp, err := a.Node(addr).Do(ctx, newProbeSend(queue.MessageQueue, key, body))
+	if err != nil {
+		return nil, err
+	}
+
+	var ack protocol.SendMessageResponseHeader
+	if err := ack.Decode(resp.Fields); err != nil {
+		return nil, err
+	}
+	queue.QueueID = ack.QueueID // in a topic with priorities, the broker chooses the queue
+
+	return func(ctx context.Context) error {
+		err := a.readProbe(ctx, queue, ack.QueueOffset, key)
+		if errors.Is(err, errNotReturned) && a.awaitDispatch(ctx, addr) == nil {
+			err = a.readProbe(ctx, queue, ack.QueueOffset, key)
+		}
+		return err
+	}, nil
+}
+
+var errNotReturned = i18n.Errorf("the message is not at the offset at which it was acknowledged")
+
+// readProbe returns nil if a queue has the message with a key at an offset.
+func (a *Admin) readProbe(ctx context.Context, q routedQueue, offset int64, key string) error {
+	_, resp, err := a.pullMessages(ctx, protocol.ToolsGroup, q, offset, 1)
+	if err != nil {
+		return err
+	}
+
+	var isFound bool
+	err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
+		var received driver.Received
+		fillReceived(&received, m, q.BrokerName)
+		isFound = isFound || received.Key == key
+		return nil
+	})
+	if err == nil && !isFound {
+		return errNotReturned
+	}
+	return err
 }
 
 // Newest returns the maximum offset that consumers can read in the first queue of topic.

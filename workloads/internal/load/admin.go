@@ -17,6 +17,7 @@ type admin struct {
 	clocks      driver.ClockReader
 	replication driver.ReplicationReader
 	prober      driver.Prober
+	queues      driver.QueueProber
 	groups      driver.GroupClient
 	brokers     driver.BrokerLister
 	routes      driver.RouteReader
@@ -34,6 +35,7 @@ func newAdmin(from driver.Admin) (a admin) {
 	a.clocks, _ = from.(driver.ClockReader)
 	a.replication, _ = from.(driver.ReplicationReader)
 	a.prober, _ = from.(driver.Prober)
+	a.queues, _ = from.(driver.QueueProber)
 	a.groups, _ = from.(driver.GroupClient)
 	a.brokers, _ = from.(driver.BrokerLister)
 	a.routes, _ = from.(driver.RouteReader)

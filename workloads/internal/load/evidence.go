@@ -146,6 +146,9 @@ func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) jud
 	probed, err := co.runProbe(ctx, producerGroups, co.collector.judge.CountBrokers(&state), total.Sent)
 	state.Probe = probed.ByBroker
 	state.ProbeError = probed.LastError
+	if co.admin.queues != nil {
+		state.Queues = probe.CheckQueues(ctx, co.admin.queues, co.provisioner.OwnSentTopics(), probed, state.LeftDown)
+	}
 	if ctx.Err() != nil {
 		co.end.fail(describeInterruption(ctx, co.clock.Elapsed()))
 	}

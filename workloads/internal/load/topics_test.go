@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"rmqbench/refbroker"
+	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/probe"
 	"rmqbench/workloads/language"
 )
 
@@ -35,6 +37,10 @@ func (a *inspectingAdmin) DeleteTopic(ctx context.Context, topic string) error {
 
 		a.queues[topic] = map[driver.Queue]int{}
 		err := a.Messages(ctx, topic, func(r *driver.Received) {
+			if string(r.Body) == probe.Body {
+				return
+			}
+
 			a.queues[topic][driver.Queue{Broker: strings.Clone(r.Broker), ID: r.Queue}]++
 			if key := strings.Clone(r.Key); key != "" {
 				if a.topics[key] == nil {

@@ -348,6 +348,26 @@ func TestServingAtTheEnd(t *testing.T) {
 			happens: func(w *world) { w.probe[brokerA] = judge.SendCount{All: 50, Failed: 25} },
 			want:    fail, says: lines{brokerAIsDown},
 		}, {
+			name: "one queue rejects the probe",
+			happens: func(w *world) {
+				w.End.Queues.Failures = []judge.QueueFailure{{Topic: "t", Broker: brokerA, Queue: 3, IsProven: true, Error: "busy"}}
+			},
+			want: fail, says: lines{brokerAIsDown, "queue 3 of topic t on broker-a did not accept", "the first error was: busy"},
+		}, {
+			name: "one queue does not return the probe",
+			happens: func(w *world) {
+				w.End.Queues.Failures = []judge.QueueFailure{{Topic: "t", Broker: brokerA, Queue: 3, IsProven: true, WasAcked: true}}
+			},
+			want: fail, says: lines{brokerAIsDown, "queue 3 of topic t on broker-a did not return", "failed the probe"}, omits: "checked only",
+		}, {
+			name:    "the probe has no time to decide on a queue",
+			happens: func(w *world) { w.End.Queues.Failures = []judge.QueueFailure{{Topic: "t", Broker: brokerA, Queue: 3}} },
+			want:    inconclusive, says: lines{"not known whether broker-a served at the end; queue 3 of topic t", "failed the probe"},
+		}, {
+			name:    "the probe checks a sample of the queues",
+			happens: func(w *world) { w.End.Queues = judge.QueueProbe{Served: 512, IsPartial: true} },
+			want:    pass, says: lines{"checked only 512 of the queues"},
+		}, {
 			name:    "a few sends of the probe fail",
 			happens: func(w *world) { w.probe[brokerA] = judge.SendCount{All: 50, Failed: 3} },
 			want:    pass, omits: "new producer",

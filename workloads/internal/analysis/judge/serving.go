@@ -20,6 +20,25 @@ type EndState struct {
 	// Probe has the sends of a new producer, by broker. It is nil if the run may not send any.
 	Probe      map[string]SendCount
 	ProbeError string // of the last send of the probe that failed
+	Queues     QueueProbe
+}
+
+// QueueProbe is the result of sending a message to each queue, and reading it back. It is zero if the run could not do that.
+type QueueProbe struct {
+	Served    int  // queues that have returned their message
+	IsPartial bool // some queues were not tried, because of their number, or for lack of time or rights
+	Failures  []QueueFailure
+}
+
+// QueueFailure is a queue that has not returned a message. Broker is results.Unattributed if the queues of the topic could
+// not be listed.
+type QueueFailure struct {
+	Topic    string
+	Broker   string
+	Queue    int
+	WasAcked bool   // the queue has accepted the message
+	IsProven bool   // the queue was tried for long enough to rule out a rate limit or a random error
+	Error    string // of the last attempt
 }
 
 // probeMargin is by how much the error rate of a probe may exceed the rate that the plan allows. A probe is a small sample,
@@ -62,6 +81,15 @@ func (r *review) judgeServing() (down, unknown []string) {
 			down = append(down, broker)
 		case results.Unknown:
 			unknown = append(unknown, broker)
+		}
+	}
+
+	// One queue is enough, because its keys and its consumer depend on it. A fault that lasts may explain any error.
+	for _, failure := range r.End.Queues.Failures {
+		if failure.IsProven && !r.judge.hasLastingFault(failure.Broker) {
+			down = append(down, failure.Broker)
+		} else {
+			unknown = append(unknown, failure.Broker)
 		}
 	}
 
@@ -157,14 +185,39 @@ func adviseShorterFault() i18n.Message {
 	return i18n.Coded("advice.shorterFault", "let each fault end before the run does, with a shorter `for`")
 }
 
-// probeNotes gives the cause of the probe's errors if a broker does not serve.
-func (r *review) probeNotes() []i18n.Message {
-	if len(r.Run.Unrecovered) == 0 || r.End.ProbeError == "" {
-		return nil
+// probeNotes gives the cause of the probe's errors if a broker does not serve, and says if the probe has left out queues.
+func (r *review) probeNotes() (notes []i18n.Message) {
+	if len(r.Run.Unrecovered) > 0 && r.End.ProbeError != "" {
+		notes = append(notes,
+			i18n.Coded("probe.error", "the last error of a new producer after the load was: %s", i18n.Term(r.End.ProbeError)))
 	}
 
-	note := i18n.Coded("probe.error", "the last error of a new producer after the load was: %s", i18n.Term(r.End.ProbeError))
-	return []i18n.Message{note}
+	queues := &r.End.Queues
+	if len(queues.Failures) > 0 {
+		notes = append(notes, i18n.Coded("probe.queueError", "queues that failed the probe after the load: %d; the first error was: %s",
+			len(queues.Failures), queues.Failures[0].Error))
+	}
+	if queues.IsPartial {
+		notes = append(notes, i18n.Coded("probe.someQueues", "the probe after the load checked only %d of the queues",
+			queues.Served+len(queues.Failures)))
+	}
+	return notes
+}
+
+// withFailedQueue adds to the value of a threshold the first queue of some brokers that has failed the probe, if there is one.
+func (r *review) withFailedQueue(actual i18n.Message, brokers []string) i18n.Message {
+	for _, f := range r.End.Queues.Failures {
+		switch {
+		case f.Broker == results.Unattributed, !slices.Contains(brokers, f.Broker):
+		case f.WasAcked:
+			return i18n.Coded("actual.queueUnreadable", "%s; queue %d of topic %s on %s did not return a new message",
+				actual, f.Queue, f.Topic, f.Broker)
+		default:
+			return i18n.Coded("actual.queueRejects", "%s; queue %d of topic %s on %s did not accept a new message",
+				actual, f.Queue, f.Topic, f.Broker)
+		}
+	}
+	return actual
 }
 
 func (r *review) neverRecovered(clients, broker string) bool {

@@ -351,9 +351,9 @@ func (r *review) evaluateServing(threshold workloads.Threshold) evaluation {
 
 	if threshold.Holds(down) && !threshold.Holds(down+float64(len(r.unknownServing))) {
 		actual = i18n.Coded("actual.servingUnknown", "not known whether %s served at the end", listBrokers(r.unknownServing))
-		return unknownEvaluation(threshold, actual, r.adviseOnServing())
+		return unknownEvaluation(threshold, r.withFailedQueue(actual, r.unknownServing), r.adviseOnServing())
 	}
-	return newEvaluation(threshold, down, actual)
+	return newEvaluation(threshold, down, r.withFailedQueue(actual, r.Run.Unrecovered))
 }
 
 func listBrokers(names []string) i18n.Message {

@@ -375,8 +375,8 @@ func (w *world) recordDeliveries() {
 		for _, g := range l.Groups {
 			due, missing := acked, int64(0)
 			if i == 0 {
-				due = acked + w.backlog - g.Skipped
-				missing = g.Lost + g.Left
+				due = acked + w.backlog - g.Skipped - l.RolledBack
+				missing = g.Lost + g.Left - g.Unretried
 			}
 			if len(l.Groups) > 1 {
 				p.Operations = append(p.Operations, w.deliveries(g.Name, "", due, missing)...)

@@ -1,5 +1,6 @@
 // Package probe shows whether every broker serves after the load: a new producer of the run's own driver sends small
-// messages of the workload's types.
+// messages of the workload's types. Where queues can be addressed, CheckQueues then sends a message to each queue, and reads
+// it back.
 //
 // The load itself cannot show that. Its last errors may be those of a client with a stale route, it may get no responses,
 // and it has ended long before a drain does. The consumers have left by the time of the probe, and the read-back is over,

@@ -117,6 +117,17 @@ func (p *Provisioner) ProducersOfOwnTopics() (groups []int) {
 	return groups
 }
 
+// OwnSentTopics returns the names of the topics that the run has created and sends to, also through a step.
+func (p *Provisioner) OwnSentTopics() []string {
+	isSentTo := map[string]bool{}
+	for _, producer := range p.layout.Plan.Producers {
+		for _, name := range p.layout.Topics[producer.Topic].Names {
+			isSentTo[name] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(p.topics), func(name string) bool { return !isSentTo[name] })
+}
+
 // Delete deletes what the run must not leave behind, and describes what remains. isBrokerAbsent says that a broker has left
 // the route. The deletion has its own timeout, because the run's context may have ended.
 func (p *Provisioner) Delete(isBrokerAbsent bool) (leftovers i18n.Message) {
