@@ -40,7 +40,8 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
-		gaps.AddIf(f.MissingCount.IsPositive(), present.FaultName(l, f), cmp.Or(locale.Clean(f.Node), locale.None), doc.Millis(f.AtMillis),
+		gaps.AddIf(f.MissingCount.IsPositive(), present.FaultName(l, f), cmp.Or(locale.Clean(f.Node), locale.None),
+			doc.Millis(f.AtMillis),
 			gapCell(f, results.GapServer), gapCell(f, results.GapRead), gapCell(f, results.GapClient), gapCell(f,
 				results.GapConsume), missingCell(l, f))
 

@@ -157,7 +157,8 @@ func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
 	count, _ := ledger.Value(threshold.Group, threshold.Metric)
 	result := newEvaluation(threshold, float64(count), FormatValue(threshold, float64(count)))
 	if moved := ledger.OutOfOrderAcrossQueues(threshold.Group); threshold.Metric == results.KindOutOfOrder && moved > 0 {
-		result.Actual = i18n.Coded("actual.keysMoved", "%s (%s because their keys changed their queue)", result.Actual, i18n.Count(moved))
+		result.Actual = i18n.Coded("actual.keysMoved", "%s (%s because their keys changed their queue)",
+			result.Actual, i18n.Count(moved))
 	}
 	if !result.Passed {
 		return result

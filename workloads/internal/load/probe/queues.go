@@ -2,6 +2,7 @@ package probe
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,7 +12,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/analysis/judge"
-	"rmqbench/workloads/internal/load/readback"
 )
 
 const (
@@ -88,7 +88,8 @@ func listQueues(ctx context.Context, target driver.QueueProber, topic string) ([
 	}
 }
 
-// takeSample returns at most n elements. They are chosen at random, because a fixed stride could hit the same queue of every topic.
+// takeSample returns at most n elements. They are chosen at random, because a fixed stride could hit the same queue
+// of every topic.
 func takeSample[T any](all []T, n int) []T {
 	sample := slices.Clone(all)
 	if len(sample) <= n {
@@ -116,7 +117,7 @@ func checkBroker(ctx context.Context, target driver.QueueProber, all []queueChec
 			if hasTime() && check.attempt(ctx, target) {
 				result.Served++
 				lastSuccess = time.Now()
-			} else if !readback.IsDenied(check.err) { // a missing right says nothing about the queue
+			} else if !errors.Is(check.err, driver.ErrForbidden) { // a missing right says nothing about the queue
 				remaining = append(remaining, check)
 			}
 		}
