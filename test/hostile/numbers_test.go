@@ -3,7 +3,6 @@
 package hostile
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
