@@ -88,9 +88,9 @@ func outageTable(l locale.Language, run *results.Run) *doc.Table {
 	}
 
 	for _, o := range worstOutages(run.Outages) {
-		hasLoss := o.Missing != nil && *o.Missing > 0
+		hasLoss := o.Missing.IsPositive()
 		table.AddIf(o.Open || hasLoss, outageClients(l, run, o), outagePlace(l, o), cmp.Or(outageEvents(l, run, o), locale.None),
-			doc.Millis(o.AtMillis), lengthCell(o.Millis, o.Open), doc.Optional(o.Missing, doc.Count))
+			doc.Millis(o.AtMillis), lengthCell(o.Millis, o.Open), doc.CountIfKnown(o.Missing))
 	}
 	return table
 }

@@ -33,8 +33,8 @@ type Outage struct {
 	Events     []OutageEvent `json:"events,omitempty"` // that overlap the outage, in order
 
 	// Missing counts the messages that were acknowledged before the outage ended, but were in no queue after the run.
-	// Missing is nil for consumers, and if the topics were not read back.
-	Missing *int64 `json:"missing,omitempty"`
+	// Missing is null for consumers, and in the same cases as Fault.MissingCount.
+	Missing Count `json:"missing"`
 }
 
 // OutageTotals sums up the outages of producers or of consumers that ended after the warm-up.
@@ -233,14 +233,15 @@ func (r *Run) FaultOf(o Outage) (found *Fault) {
 const MetricUnrecovered = "outage.unrecovered"
 
 // CountMissing returns how many acknowledged messages were missing after faults and outages.
-func (r *Run) CountMissing() (n int64) {
+func (r *Run) CountMissing() Count {
+	n := Counted(0)
 	for _, f := range r.Faults {
-		n += f.MissingCount
+		n = n.Plus(f.MissingCount)
 	}
 
 	for _, o := range r.Outages {
-		if o.Missing != nil && r.FaultOf(o) == nil {
-			n += *o.Missing
+		if o.Clients != Consumers && r.FaultOf(o) == nil {
+			n = n.Plus(o.Missing)
 		}
 	}
 

@@ -73,6 +73,8 @@ func TestCompareFaults(t *testing.T) {
 					Action: "kill", Target: "any master", Role: "master", AtMillis: int64(i+1) * 10_000,
 					Gap:   map[string]int64{"server": ms, "client": 15_000, "learn": 15_000 - ms},
 					Steps: []results.FaultStep{{Name: "served", AfterMicros: ms * 1000, Source: "new client"}},
+
+					MissingCount: results.Counted(0),
 				})
 			}
 			r.Faults = append(r.Faults, results.Fault{Action: "died", Target: "broker-a", Gap: map[string]int64{}}) // not observed
@@ -84,7 +86,7 @@ func TestCompareFaults(t *testing.T) {
 	brokenOff.Run.ID = "broken off"
 	brokenOff.Run.Verdict.Status = results.Incomplete
 	java := index("java-controller", 900, 300, 600).Open(t, "faults of java")
-	java.Run.Faults[1].Unread = true
+	java.Run.Faults[1].MissingCount = results.Count{}
 	c, err := New([]*results.Record{index("go-controller", 20, 40, 30).Open(t, "faults of go"), brokenOff, java}, Options{})
 	if err != nil {
 		t.Fatal(err)

@@ -522,13 +522,13 @@ func Failover() Spec {
 				{Name: "acknowledged", AfterMicros: 14_900_000, Source: "clients"},
 				{Name: "consumed", AfterMicros: 15_213_000, Source: "clients"},
 			},
-			MissingCount: 1,
+			MissingCount: results.Counted(1),
 			Missing:      []results.Missing{{Producer: 2, Sequence: 4711, Broker: "broker-a", Queue: 3, Offset: 9_120, Consumed: true}},
 		}
 
 		r.Faults = []results.Fault{f}
 		r.Outages = []results.Outage{Outage(results.Producers, 24_000, 14_900, 0), Outage(results.Consumers, 24_000, 15_213, 0)}
-		r.Outages[0].Missing = new(int64(1))
+		r.Outages[0].Missing = results.Counted(1)
 	}
 	return m
 }

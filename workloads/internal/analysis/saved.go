@@ -85,7 +85,6 @@ func (m *Measurement) assumeKilled(events history.Events) {
 			Node:     event.Subject,
 			Broker:   event.Broker,
 			AtMillis: event.From.Milliseconds(),
-			Unread:   true,
 		}
 		if event.To != history.Never {
 			fault.ForMillis = (event.To - event.From).Milliseconds()

@@ -23,7 +23,7 @@ type Evidence struct {
 	// Faults have what their probes and the read-back have found, and nothing about the workload's clients.
 	Faults []results.Fault
 	// MissingAfter has results.Outage.Missing of the outages that overlap no fault, by their AtMillis.
-	MissingAfter map[int64]*int64
+	MissingAfter map[int64]results.Count
 
 	End EndState
 	// CannotRead means that the run has no means or no right to read its topics back.
@@ -74,6 +74,7 @@ type EndState struct {
 	// Probe has the sends of a new producer, by broker. It is nil if the run may not send any.
 	Probe      map[string]SendCount
 	ProbeError string // of the last send of the probe that failed
+	Queues     QueueProbe
 }
 
 // Abort says why a run ends early. The zero value means that it does not.
@@ -99,4 +100,22 @@ type ClientError struct {
 	Permanent bool         // a broker has rejected the requests for a reason that is not transient
 	// The latest series of errors lasted from Since to Last. Another error before Until would have continued it.
 	Since, Last, Until time.Time
+}
+
+// QueueProbe is the result of sending a message to each queue, and reading it back. It is zero if the run could not do that.
+type QueueProbe struct {
+	Served    int  // queues that have returned their message
+	IsPartial bool // some queues were not tried, because of their number, or for lack of time or rights
+	Failures  []QueueFailure
+}
+
+// QueueFailure is a queue that has not returned a message. Broker is results.Unattributed if the queues of the topic could
+// not be listed.
+type QueueFailure struct {
+	Topic    string
+	Broker   string
+	Queue    int
+	WasAcked bool   // the queue has accepted the message
+	IsProven bool   // the queue was tried for long enough to rule out a rate limit or a random error
+	Error    string // of the last attempt
 }

@@ -169,8 +169,8 @@ phases: {a: {duration: 4s, arrivals: 20/s}, pause: {duration: 3s, arrivals: 0/s}
 
 	says := func(want string) func(*testing.T, *results.Run, *target) {
 		return func(t *testing.T, r *results.Run, _ *target) {
-			if got := fmt.Sprint(r.Thresholds); !strings.Contains(got, want) || !r.Outages[0].Open {
-				t.Errorf("want %q and an open outage: %s, %+v", want, got, r.Outages)
+			if got := fmt.Sprint(r.Thresholds); !strings.Contains(got, want) || r.Outages[0].Open != (len(r.Unrecovered) > 0) {
+				t.Errorf("want %q and an outage that is open if the broker is down: %s, %+v", want, got, r.Outages)
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/history"
@@ -38,6 +39,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *analysis.Measurement
 
 	m := co.collector.finish(co.plan, co.cfg.Record, consumedAll)
 	run := m.Run
+	run.Ledger.RollbacksPending = co.collector.ledger.LastRollbackDue().Sub(co.clock.Start) > co.clock.StoppedAt()
 	run.Events = co.events.results()
 	run.Faults = co.faults.results()
 	if co.nodeDeath != nil {
@@ -45,9 +47,9 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *analysis.Measurement
 	}
 
 	m.Faults = run.Faults
-	m.MissingAfter = map[int64]*int64{}
+	m.MissingAfter = map[int64]results.Count{}
 	for _, o := range outages {
-		if o.Missing != nil {
+		if o.Missing.IsKnown() {
 			m.MissingAfter[o.AtMillis] = o.Missing
 		}
 	}
@@ -124,6 +126,9 @@ func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) his
 	probed, err := co.runProbe(ctx, producerGroups, co.collector.history.Judge.CountBrokers(&state), total.Sent)
 	state.Probe = probed.ByBroker
 	state.ProbeError = probed.LastError
+	if co.admin.queues != nil {
+		state.Queues = probe.CheckQueues(ctx, co.admin.queues, co.provisioner.OwnSentTopics(), probed, state.LeftDown)
+	}
 	if ctx.Err() != nil {
 		co.end.fail(describeInterruption(ctx, co.clock.Elapsed()))
 	}

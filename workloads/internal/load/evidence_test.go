@@ -212,7 +212,7 @@ func TestEveryBrokerServesAtTheEnd(t *testing.T) {
 		want          string
 	}{
 		{"never recovers from a fault", "{at: 2s, fault: {kill: a, for: 1s}}", 2, 99, false, "FAIL [broker-a]"},
-		{"recovers after the load", "{at: 2s, fault: {kill: a, for: 1s}}", 2, 20, false, "INCONCLUSIVE []"},
+		{"recovers after the load", "{at: 2s, fault: {kill: a, for: 1s}}", 2, 20, false, "FAIL []"},
 		{"is left down by the plan", "{at: 2s, fault: {kill: a, for: 1h}}", 2, 99, false, "PASS []"},
 		{"fails in the last moment", "", 19.9, 99, false, "FAIL [unattributed]"},
 		{"fails in the drain", "", 20.1, 99, false, "FAIL [unattributed]"},

@@ -374,7 +374,7 @@ func (w *world) recordDeliveries() {
 	l.Lost = l.LostUnsubscribed
 	for i := range l.Groups {
 		g := &l.Groups[i]
-		g.Received = l.Acked + w.backlog - g.Lost - g.Left - g.Skipped
+		g.Received = l.Acked + w.backlog + g.Unretried - g.Lost - g.Left - g.Skipped
 		g.Expected = cmp.Or(g.Expected, l.Acked+w.backlog)
 		l.Received += g.Received
 		l.Lost += g.Lost
@@ -394,8 +394,8 @@ func (w *world) recordDeliveries() {
 		for _, g := range l.Groups {
 			due, missing := acked, int64(0)
 			if i == 0 {
-				due = acked + w.backlog - g.Skipped
-				missing = g.Lost + g.Left
+				due = acked + w.backlog - g.Skipped - l.RolledBack
+				missing = g.Lost + g.Left - g.Unretried
 			}
 			if len(l.Groups) > 1 {
 				p.Operations = append(p.Operations, w.deliveries(g.Name, "", due, missing)...)

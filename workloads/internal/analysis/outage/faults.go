@@ -40,6 +40,7 @@ func Attribute(run *results.Run) {
 
 // linkFaults finds the faults among the events of an outage, and adds up the messages that they have lost.
 func linkFaults(o *results.Outage, faults []results.Fault) {
+	missing := results.Counted(0)
 	for k, event := range o.Events {
 		i := slices.IndexFunc(faults, func(f results.Fault) bool { return event.Is(&f) })
 		if i < 0 {
@@ -47,8 +48,9 @@ func linkFaults(o *results.Outage, faults []results.Fault) {
 		}
 
 		o.Events[k].Fault = &i
-		if o.Clients == results.Producers && !faults[i].Unread {
-			o.Missing = new(*cmp.Or(o.Missing, new(int64)) + faults[i].MissingCount)
+		if o.Clients == results.Producers {
+			missing = missing.Plus(faults[i].MissingCount)
+			o.Missing = missing
 		}
 	}
 }
