@@ -35,7 +35,7 @@ func (g runReport) availabilityChart() *chart.Chart {
 		rows = rows[:maxAvailabilityRows]
 	}
 
-	served := chart.Shade{Label: l.Sprintf("served"), Style: chart.Met, Opacity: 0.45}
+	served := chart.Shade{Label: l.Sprintf("being served"), Style: chart.Met, Opacity: 0.45}
 	waiting := chart.Shade{Label: l.Sprintf("waiting"), Style: chart.Invalid, Opacity: 0.6, Hatched: true}
 	failing := chart.Shade{Label: l.Sprintf("failing"), Style: chart.Failure, Opacity: 1}
 

@@ -8,8 +8,8 @@
 # What to look at: "Outages" lists each outage with its broker, start and length, and
 # the acknowledged messages that were missing afterwards. "Events" has the changes of
 # master. The official clients fetch routes only every 30 s, which their outages include.
-# The drill therefore starts its clients spread over 30 s, and "Ranges" has the shortest,
-# median and longest outage among them. --driver client-java shows what a Java application
+# The drill therefore starts its clients spread over 30 s, and reports the shortest,
+# median and longest gap among them. --driver client-java shows what a Java application
 # gets, and --driver wire how long the cluster itself needs.
 #
 # To set a limit: --set 'thresholds.1=outage.max <= 30s'
