@@ -25,7 +25,7 @@ func TestRunCleansUpAfterPanic(t *testing.T) {
 			co.collector.view(func(*accounting.Aggregator) { co.collector.history.Judge = nil })
 		},
 		"round": func(co *coordinator) {
-			co.collector.view(func(*accounting.Aggregator) { co.collector.accounting = nil })
+			co.collector.view(func(a *accounting.Aggregator) { a.Ledger = nil })
 		},
 		"disk":    func(co *coordinator) { co.collector.out.disk.Add(func() { panic("planted") }) },
 		"display": func(*coordinator) { panic("planted") },

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"rmqbench/internal/i18n"
@@ -22,15 +21,6 @@ const (
 	memberInterval = time.Second // between checks for other members
 	settleTimeout  = 5 * time.Second
 )
-
-// groupSharing is what a client-only run knows about the other users of a group.
-type groupSharing struct {
-	backlog int64       // messages that the first members will get before the run's messages
-	others  []string    // the other members, as of the last listing
-	shared  atomic.Bool // the group had other members at some time
-	lists   int         // how often the members were listed while the run had members in the group
-	ownSeen bool        // at least one of these listings contained a member of the run
-}
 
 // topicOffsets has an offset for each queue, by topic.
 type topicOffsets map[string]map[driver.Queue]int64

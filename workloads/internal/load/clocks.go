@@ -2,15 +2,11 @@ package load
 
 import (
 	"context"
-	"log/slog"
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads"
-	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/clock"
 	"rmqbench/workloads/internal/load/generator"
-	"rmqbench/workloads/internal/load/layout"
 )
 
 const clockRounds = 8 // round trips for each comparison with a generator's clock
@@ -78,73 +74,4 @@ func (f fleet) describeClocks(c *clock.Run, shares []results.GeneratorShare) {
 		}
 		return err
 	})
-}
-
-// targetClock describes how the target's clocks differ from this machine's.
-type targetClock struct {
-	known bool          // the clocks of all masters were read
-	ahead time.Duration // of the first master
-	// skew is added to the delivery time of timer messages. A message that arrives up to tolerance early counts
-	// as on time.
-	skew, tolerance time.Duration
-}
-
-// measureTargetClock compares the target's clocks with this machine's. reader may be nil.
-func measureTargetClock(ctx context.Context, reader driver.ClockReader, log *slog.Logger) (c targetClock) {
-	if reader == nil {
-		return c
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
-	defer cancel()
-
-	clocks, err := reader.Clocks(ctx)
-	if err != nil {
-		log.Info("cannot read the target's clock", "error", err)
-	}
-
-	if len(clocks) > 0 {
-		c.ahead = clocks[0].Ahead
-		c.known = err == nil
-		c.skew, c.tolerance = timerSkew(clocks)
-	}
-
-	return c
-}
-
-// unknownTiming returns the timing settings that the plan depends on, but that the run could not read.
-func unknownTiming(l *layout.Layout, isClockUnknown bool) results.UnknownTiming {
-	usesLevels := l.Plan.Uses(workloads.DelayLevels)
-	_, hasLevels := l.Broker["messageDelayLevel"]
-	sendsLevelsAsTimes := usesLevels && (l.AlwaysPops || !hasLevels)
-	sendsTimes := l.Plan.Uses(workloads.Timers) || sendsLevelsAsTimes
-
-	return results.UnknownTiming{
-		DelayLevels: usesLevels && l.IsUnknown("messageDelayLevel"),
-		Clock:       sendsTimes && isClockUnknown,
-	}
-}
-
-// timerSkew computes targetClock.skew and tolerance. Any master may deliver any message, so if the masters'
-// clocks disagree, delivery times stay in this machine's clock.
-func timerSkew(clocks []driver.Clock) (skew, tolerance time.Duration) {
-	first := clocks[0]
-	allMatchOurs := true
-	skew = first.Ahead.Round(time.Millisecond)
-	for _, c := range clocks {
-		allMatchOurs = allMatchOurs && c.Ahead.Abs() <= c.Uncertain
-		if (c.Ahead - first.Ahead).Abs() > c.Uncertain+first.Uncertain {
-			skew = 0
-		}
-	}
-
-	if allMatchOurs { // no clock differs measurably from this machine's
-		return 0, 0
-	}
-
-	for _, c := range clocks {
-		tolerance = max(tolerance, (c.Ahead-skew).Abs()+c.Uncertain+time.Millisecond)
-	}
-
-	return skew, tolerance
 }

@@ -1,8 +1,6 @@
 package load
 
 import (
-	"cmp"
-	"context"
 	"log/slog"
 	"maps"
 	"slices"
@@ -40,6 +38,33 @@ const (
 	maxReportLag = 45 * time.Second
 )
 
+const (
+	// startLead lets the pacers start before the first arrival.
+	startLead = 50 * time.Millisecond
+	// queryTimeout bounds a request for the lag, the offsets or the clocks of the target.
+	queryTimeout = 2 * time.Second
+	// unknownLag stands for a lag that could not be read.
+	unknownLag = -1
+)
+
+// Sampler observes the target for the timeline. A collector calls its methods in this order.
+type Sampler interface {
+	// StartUsageMonitor takes the first sample of the nodes' resource usage.
+	StartUsageMonitor()
+	// StartPolling queries the target in the background, until stop is called.
+	StartPolling() (stop func())
+	// DiscardUsage leaves the resource usage so far out of the first interval.
+	DiscardUsage()
+	// TakePoint returns what was sampled since the last call. It does not wait for the target.
+	TakePoint() results.Point
+	// Finish takes the samples that belong to the last interval.
+	Finish()
+	// AddNodeSamples completes the point of an interval that has ended.
+	AddNodeSamples(*results.Point)
+	// Summarize sets the nodes and the replication of the run.
+	Summarize(*results.Run)
+}
+
 // collector moves the data of a run. In each round it pulls a report from all generators into the accounting. It passes
 // spans, windows and intervals on to the history and to the output. It never waits for the output.
 type collector struct {
@@ -47,7 +72,8 @@ type collector struct {
 	clock      *clock.Run
 	log        *slog.Logger
 	end        *ending
-	samplers   *samplers
+	sampler    Sampler
+	live       *liveLog
 	out        *output
 
 	errors   recorder.Errors            // of all clients, and of the coordinator's own requests
@@ -69,14 +95,15 @@ type collector struct {
 const thresholdsInterval = 3 * time.Second
 
 func newCollector(
-	generators fleet, clk *clock.Run, log *slog.Logger, end *ending, s *samplers, out *output,
+	generators fleet, clk *clock.Run, log *slog.Logger, end *ending, s Sampler, live *liveLog, out *output,
 ) *collector {
 	return &collector{
 		generators: generators,
 		clock:      clk,
 		log:        log,
 		end:        end,
-		samplers:   s,
+		sampler:    s,
+		live:       live,
 		out:        out,
 		declined:   make(chan *observation.Declined, 1),
 		quit:       make(chan struct{}),
@@ -95,7 +122,7 @@ func (c *collector) startRounds(a *accounting.Aggregator, setup *history.Setup) 
 
 // setStart lets the load begin after lead.
 func (c *collector) setStart(lead time.Duration) {
-	c.samplers.startUsageMonitor()
+	c.sampler.StartUsageMonitor()
 	c.view(func(a *accounting.Aggregator) {
 		c.clock.SetStart(c.clock.Now().Add(lead))
 		a.Start(c.clock.Start)
@@ -105,7 +132,7 @@ func (c *collector) setStart(lead time.Duration) {
 // startIntervals begins the timeline, and the sampling of the target.
 func (c *collector) startIntervals(length time.Duration) {
 	c.running.Go(func() {
-		defer c.samplers.startPolling()()
+		defer c.sampler.StartPolling()()
 		c.runIntervals(length)
 	})
 }
@@ -292,7 +319,7 @@ func (c *collector) roundsUntil(condition func() bool) {
 func (c *collector) runIntervals(length time.Duration) {
 	// Shortly before the load, a sample here and in the generators discards the resources that the set-up has used.
 	clock.Sleep(-c.clock.Elapsed()-startLead/2, c.quit)
-	c.samplers.usage.Sample()
+	c.sampler.DiscardUsage()
 	c.view(func(*accounting.Aggregator) { c.runRound(observation.Request{EndsInterval: true}) })
 
 	var intervalStart time.Duration
@@ -322,9 +349,9 @@ func (c *collector) runIntervals(length time.Duration) {
 		}
 
 		if isLast && !c.end.isAborted() { // an interrupted run must end at once
-			c.samplers.target.Finish(context.Background())
+			c.sampler.Finish()
 		}
-		c.samplers.addNodeSamples(&snapshot.Point)
+		c.sampler.AddNodeSamples(&snapshot.Point)
 		c.out.addInterval(snapshot, entries, ended.From, ended.To, c.ledger)
 		if isLast {
 			return
@@ -341,7 +368,8 @@ func (c *collector) endInterval(isLast bool) (results.Snapshot, history.Interval
 	if isLast { // no later report can prolong an outage
 		c.announceOutages(history.Never)
 	}
-	sampled := c.samplers.takePoint()
+	sampled := c.sampler.TakePoint()
+	sampled.Events, sampled.Cluster = c.live.take()
 	ownLags := maps.Clone(sampled.Lag) // the accounting adds the watched groups, which addOffsets checks
 	snapshot, ended := c.accounting.EndInterval(sampled)
 
@@ -441,7 +469,7 @@ func (c *collector) recordWindow(threshold int, window *history.Window) {
 // announceOutages passes the beginnings and ends of outages to the live view. The caller holds c.mu.
 func (c *collector) announceOutages(now time.Duration) {
 	for _, event := range c.history.reviewOutages(now, c.ledger) {
-		c.samplers.live.addObserved(event)
+		c.live.addObserved(event)
 		if !event.Detail.IsDueToPlan() {
 			c.accounting.ExpectRestart()
 		}
@@ -477,8 +505,7 @@ func (c *collector) recordFailedRequest(op driver.Op, err error) {
 func (c *collector) finish(plan *workloads.Plan, run *results.Run, consumedAll []bool) *analysis.Measurement {
 	c.out.saveLedger(c.ledger) // if the summary panics, the report has only this file
 	evidence := c.accounting.Finish(run, consumedAll, c.end.isAborted())
-	run.Nodes = mergeNodes(c.samplers.usage.Nodes(), run.Nodes)
-	run.Replication = c.samplers.slaves.summary()
+	c.sampler.Summarize(run)
 
 	// An error during the load has stopped the run, and is its cause already.
 	if err := c.out.finish(c.accounting, c.history.takeUnsaved()); err != nil && c.end.cause().Reason.Code != "results.writeFailed" {
@@ -490,24 +517,6 @@ func (c *collector) finish(plan *workloads.Plan, run *results.Run, consumedAll [
 	return &analysis.Measurement{Case: measured, Evidence: *evidence, Stream: c.history.Stream}
 }
 
-// mergeNodes returns the nodes whose resources were monitored, with what the caller has said about them, followed by the
-// other nodes that the caller has described.
-func mergeNodes(monitored, described []results.Node) []results.Node {
-	for _, node := range described {
-		i := slices.IndexFunc(monitored, func(n results.Node) bool { return n.Name == node.Name })
-		if i < 0 {
-			monitored = append(monitored, node)
-			continue
-		}
-
-		monitored[i].Settings = node.Settings
-		monitored[i].Command = cmp.Or(monitored[i].Command, node.Command)
-		monitored[i].Version = cmp.Or(monitored[i].Version, node.Version)
-	}
-
-	return monitored
-}
-
 // isInjecting reports whether the history has a fault of a node that is not over.
 func (c *collector) isInjecting(node string) (has bool) {
 	c.view(func(*accounting.Aggregator) {
@@ -517,3 +526,6 @@ func (c *collector) isInjecting(node string) (has bool) {
 	})
 	return has
 }
+
+// showNotice passes a remark to Reporting.Notice, without waiting for it.
+func (c *collector) showNotice(m i18n.Message) { c.out.show(func() { c.out.notice(m) }) }

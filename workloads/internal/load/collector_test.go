@@ -11,18 +11,6 @@ import (
 	"rmqbench/workloads/internal/load/recorder"
 )
 
-// TestLedgerSaveDelay: a ledger that takes long to write is written less often.
-func TestLedgerSaveDelay(t *testing.T) {
-	t.Parallel()
-	for took, want := range map[time.Duration]time.Duration{
-		0: ledgerSaveInterval, 100 * ms: ledgerSaveInterval, time.Second: 20 * time.Second,
-	} {
-		if got := ledgerSaveDelay(took); got != want {
-			t.Errorf("after %s comes the next one %s later, want %s", took, got, want)
-		}
-	}
-}
-
 const ms = time.Millisecond
 
 // Rejections and failed requests are on the timeline, which is all that remains if the generator is killed.

@@ -45,7 +45,7 @@ func (b *backlogReader) readBacklogs(ctx context.Context) error {
 // watchBacklogs repeats readBacklogs until ctx ends.
 func (b *backlogReader) watchBacklogs(ctx context.Context) {
 	for clock.Sleep(b.layout.ScaleTimeout(lagInterval), ctx.Done()) {
-		poll, cancel := context.WithTimeout(ctx, b.layout.ScaleTimeout(lagTimeout))
+		poll, cancel := context.WithTimeout(ctx, b.layout.ScaleTimeout(queryTimeout))
 		err := b.readBacklogs(poll)
 		cancel()
 		if err != nil && ctx.Err() == nil {

@@ -26,10 +26,8 @@ import (
 )
 
 const (
-	startLead = 50 * time.Millisecond // lets the pacers start before the first arrival
 	// longStartLead lets the members of a group rebalance, and remote generators learn the start.
 	longStartLead = 350 * time.Millisecond
-	phaseEndLead  = 10 * time.Millisecond // for remote generators to learn the end of an open-ended phase
 )
 
 // coordinator directs one run. It decides the order of the steps, and leaves each job to a part, which parts.go builds.
@@ -47,6 +45,7 @@ type coordinator struct {
 	end          *ending
 	generators   fleet
 	collector    *collector
+	samplers     *samplers
 	groups       consumerGroups
 	provisioner  *provision.Provisioner
 	sharing      *sharingMonitor

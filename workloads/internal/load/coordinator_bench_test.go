@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/gob"
 	"fmt"
+	"log/slog"
 	"math"
 	"math/rand/v2"
 	"net"
@@ -15,9 +16,13 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/ledger"
 	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/load/observation"
 	"rmqbench/workloads/internal/load/recorder"
 	"rmqbench/workloads/internal/payload"
@@ -30,7 +35,7 @@ const (
 )
 
 type steppingClock struct {
-	plainClock
+	clock.Precise
 	now time.Time
 }
 
@@ -44,6 +49,13 @@ func must(b testing.TB, err error) {
 	}
 }
 
+// noTarget is a Sampler that has nothing to observe.
+type noTarget struct{ Sampler }
+
+func (noTarget) StartUsageMonitor()       {}
+func (noTarget) TakePoint() results.Point { return results.Point{} }
+func (noTarget) Summarize(*results.Run)   {}
+
 // preparedGenerator responds with a report that was made beforehand.
 type preparedGenerator struct {
 	journal *ledger.Journal
@@ -55,25 +67,35 @@ type preparedGenerator struct {
 // simulation is a real collector whose generators respond over loopback with prepared reports. Each has one producer
 // and one member, which receives from all producers. Its clock moves only when it is told to.
 type simulation struct {
-	*coordinator
-	time     *steppingClock
-	rate     int // messages a second of each generator
-	prepared []*preparedGenerator
-	sequence int64
+	collector  *collector
+	generators fleet
+	layout     *layout.Layout
+	clock      *clock.Run
+	time       *steppingClock
+	rate       int // messages a second of each generator
+	prepared   []*preparedGenerator
+	sequence   int64
 }
 
 func newSimulation(b *testing.B, rate int) *simulation {
-	plan := simplePlan(float64(rate*simulatedGenerators), 24*time.Hour)
-	plan.Topics[0].Queues = simulatedGenerators / simulatedBrokers
-	plan.Consumers[0].Members = simulatedGenerators
+	plan := &workloads.Plan{
+		Topics:    []workloads.Topic{{Name: "orders", Queues: simulatedGenerators / simulatedBrokers}},
+		Producers: []workloads.Producer{{Name: "shop", Topic: "orders", Count: 1, Timeout: time.Second}},
+		Consumers: []workloads.Consumer{{Name: "billing", Topic: "orders", Members: simulatedGenerators, Tags: "*", Threads: 1}},
+		Phases: []workloads.Phase{
+			{Name: "rush", Duration: 24 * time.Hour, Arrivals: []workloads.Arrivals{{
+				Producer: "shop", Process: workloads.Constant, Rate: []workloads.RatePoint{{PerSecond: float64(rate * simulatedGenerators)}},
+			}}},
+			{Name: "drain", Duration: 10 * time.Second, Drain: true},
+		},
+	}
+
 	s := &simulation{time: &steppingClock{now: time.Now()}, rate: rate}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(b, err)
 	defer listener.Close()
 
-	cfg := configOf(newTarget(), plan)
-	cfg.Clock = s.time
-
+	var conns []GeneratorConn
 	for range simulatedGenerators {
 		dialed, err := net.Dial("tcp", listener.Addr().String())
 		must(b, err)
@@ -90,25 +112,30 @@ func newSimulation(b *testing.B, rate int) *simulation {
 		})
 
 		s.prepared = append(s.prepared, g)
-		cfg.Generators = append(cfg.Generators, GeneratorConn{Conn: near})
+		conns = append(conns, GeneratorConn{Conn: near})
 	}
 
 	writer, err := results.Create(b.TempDir()+"/run", &results.Run{})
 	must(b, err)
-	cfg.Out = writer
-	l, err := cfg.complete()
-	must(b, err)
+	l := layout.New(layout.Config{Plan: plan, Generators: simulatedGenerators})
 
 	for _, g := range s.prepared {
 		g.journal = ledger.NewJournal(l.LedgerConfig())
 	}
 
-	s.coordinator = newCoordinator(cfg, l, remoteFleet(cfg.Generators))
+	s.layout = l
+	s.clock = clock.NewRun(s.time, plan)
+	s.generators = remoteFleet(conns)
+	end := &ending{clock: s.clock}
+	out := newOutput(Reporting{Out: writer}, s.clock, end)
+	s.collector = newCollector(s.generators, s.clock, slog.Default(), end, noTarget{}, new(liveLog), out)
+
 	c := s.collector
 	c.accounting = accounting.New(accounting.Config{
-		Layout: l, Timeline: s.clock.Timeline, Protocol: s.protocol, Errors: &c.errors, Hosts: make([]string, simulatedGenerators),
+		Layout: l, Timeline: s.clock.Timeline, Protocol: plainProtocol{}, Errors: &c.errors, Hosts: make([]string, simulatedGenerators),
 	})
 	c.ledger = c.accounting.Ledger
+	c.history = newHistoryLog(&history.Setup{Plan: plan, Subscribers: c.accounting.Subscribers()})
 	c.setStart(0)
 	return s
 }
@@ -265,7 +292,7 @@ func BenchmarkMerge(b *testing.B) {
 			s.clock.Stop()
 			s.round(b, true)
 			s.collector.close()
-			measured := s.collector.finish(s.plan, new(results.Run), []bool{true})
+			measured := s.collector.finish(s.layout.Plan, new(results.Run), []bool{true})
 			measured.Conclude()
 			if run := measured.Run; run.Phases[0].Operations[0].Count != int64(b.N*rate*simulatedGenerators) || run.Ledger.Lost != 0 {
 				b.Fatalf("%+v, %+v", run.Phases[0], run.Ledger)

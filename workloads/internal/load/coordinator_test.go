@@ -219,13 +219,6 @@ func TestSkewedClocks(t *testing.T) {
 	}
 }
 
-func TestOffsetWithinUncertaintyIsNotCorrected(t *testing.T) {
-	t.Parallel()
-	if near, far := (clockOffset{-ms, 2 * ms}), (clockOffset{-3 * ms, 2 * ms}); near.correction() != 0 || far.correction() != -3*ms {
-		t.Errorf("corrected by %s and %s", near.correction(), far.correction())
-	}
-}
-
 func TestOneLateGenerator(t *testing.T) {
 	t.Parallel()
 

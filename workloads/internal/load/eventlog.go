@@ -110,3 +110,11 @@ func (l *eventLog) results() []results.Event {
 
 	return append([]results.Event{}, l.events...)
 }
+
+func describeReplay(r *results.Rewind) i18n.Message {
+	if r.FirstMillis < 0 {
+		return i18n.Coded("rewind.replayed", "%d of %d messages were replayed", r.Replayed, r.Expected)
+	}
+	return i18n.Coded("rewind.replayedAfter", "%d of %d messages were replayed, the first after %s",
+		r.Replayed, r.Expected, time.Duration(r.FirstMillis)*time.Millisecond)
+}

@@ -22,7 +22,7 @@ type scheduler struct {
 	collector  *collector
 	groups     consumerGroups
 	events     *eventLog
-	lagPeaks   *lagPeakSampler
+	sampleLag  LagSampler
 	rewinds    *rewindRunner
 	faults     *faultRunner
 }
@@ -81,7 +81,7 @@ func (s *scheduler) applyEvent(ctx context.Context, at time.Duration, ev *worklo
 		s.rewinds.startRewind(ctx, at, s.groups.byName(ev.Rewind.Group), ev.Rewind)
 	case ev.Pause != nil:
 		s.pauseGroup(at, ev.Pause)
-		s.lagPeaks.sampleAt(at+ev.Pause.For, s.groups.byName(ev.Pause.Group).spec)
+		s.sampleLag(at+ev.Pause.For, s.groups.byName(ev.Pause.Group).spec)
 	case ev.Fault != nil:
 		s.faults.startFault(ctx, at, ev.Fault)
 	}
@@ -97,7 +97,7 @@ func (s *scheduler) applyEvent(ctx context.Context, at time.Duration, ev *worklo
 
 	for name, members := range ev.Members {
 		g := s.groups.byName(name)
-		s.lagPeaks.sampleAt(at, g.spec)
+		s.sampleLag(at, g.spec)
 		resize := func() (i18n.Message, error) { return g.setMembers(ctx, members) }
 		s.events.startEvent(at, results.Event{What: "members", Group: name}, resize)
 	}
@@ -149,23 +149,5 @@ func (s *scheduler) churnMembers(ctx context.Context, g *consumerGroup) {
 	}
 }
 
-// lagPeakSampler adds samples of the lag at the times when events let a group drain a backlog.
-type lagPeakSampler struct {
-	poller     *lagPoller
-	clock      *clock.Run
-	background *sync.WaitGroup
-}
-
-// sampleAt samples the lag of a group at a time of the run. The sample is taken in the background, so that no event is
-// delayed. It still sees the peak, because the group needs several round trips before it commits anything.
-func (s *lagPeakSampler) sampleAt(at time.Duration, c *workloads.Consumer) {
-	if s.poller.reader == nil || c.Broadcast || at > s.clock.LoadEnd() { // after the load, a backlog no longer grows
-		return
-	}
-
-	s.background.Go(func() {
-		if s.clock.WaitUntil(at) {
-			s.poller.samplePeak(s.clock.Context(), c)
-		}
-	})
-}
+// LagSampler samples the lag of a group at a time of the run, without delaying its caller.
+type LagSampler func(at time.Duration, group *workloads.Consumer)

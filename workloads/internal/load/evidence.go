@@ -110,8 +110,8 @@ func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) his
 		state.Down = append(state.Down, co.nodeDeath.Target)
 	}
 
-	if nodes := co.collector.samplers.nodeStates; nodes != nil && !co.end.isAborted() {
-		pollCtx, cancel := context.WithTimeout(ctx, lagTimeout)
+	if nodes := co.samplers.nodeStates; nodes != nil && !co.end.isAborted() {
+		pollCtx, cancel := context.WithTimeout(ctx, queryTimeout)
 		defer cancel()
 		nodes.poll(pollCtx)
 	}

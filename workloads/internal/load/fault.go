@@ -156,7 +156,7 @@ func (r *faultRunner) awaitTarget(ctx context.Context, f *faults.Fault) (failove
 
 // chooseTarget chooses the node for a fault. If several nodes have the requested role, the plan's seed decides.
 func (r *faultRunner) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
 	roles, err := r.injector.Roles(ctx)

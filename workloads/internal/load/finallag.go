@@ -88,7 +88,7 @@ func (c *finalLagCheck) awaitCommits(spec *workloads.Consumer, deadline time.Tim
 	}
 
 	for {
-		ctx, cancel := context.WithTimeout(context.Background(), c.layout.ScaleTimeout(lagTimeout))
+		ctx, cancel := context.WithTimeout(context.Background(), c.layout.ScaleTimeout(queryTimeout))
 		lag, err = c.reader.Lag(ctx, c.layout.GroupName(spec.Name), c.layout.Topics[spec.Topic].Names...)
 		cancel()
 		if err != nil || lag <= 0 || c.end.isAborted() || c.clock.Now().After(deadline) {

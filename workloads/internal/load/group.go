@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -19,6 +20,13 @@ import (
 	"rmqbench/workloads/internal/load/generator"
 	"rmqbench/workloads/internal/load/layout"
 	"rmqbench/workloads/internal/resources"
+)
+
+const (
+	// maxChecks bounds how many checks before the load run concurrently.
+	maxChecks = 16
+	// setupPollInterval is the pause between two looks at something that the set-up waits for.
+	setupPollInterval = 100 * time.Millisecond
 )
 
 // consumerGroups has the consumer groups of a run, in the order of the plan.
@@ -61,6 +69,15 @@ func (groups consumerGroups) startMembers(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// groupSharing is what a client-only run knows about the other users of a group.
+type groupSharing struct {
+	backlog int64       // messages that the first members will get before the run's messages
+	others  []string    // the other members, as of the last listing
+	shared  atomic.Bool // the group had other members at some time
+	lists   int         // how often the members were listed while the run had members in the group
+	ownSeen bool        // at least one of these listings contained a member of the run
 }
 
 // consumerGroup decides which members a consumer group has, and in which generators they run.

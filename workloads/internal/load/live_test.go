@@ -85,7 +85,7 @@ func TestLiveFault(t *testing.T) {
 		}
 	}
 
-	l.nodes = []results.NodeState{{Name: "a"}}
+	l.setNodes([]results.NodeState{{Name: "a"}})
 	f := &liveFault{action: "freeze", node: "a"}
 	l.beginFault(f, "", 0)
 	want(results.LiveFault, results.NodeState{Name: "a", Fault: "freeze"})

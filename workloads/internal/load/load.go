@@ -22,11 +22,8 @@ package load
 import (
 	"cmp"
 	"context"
-	"io"
 	"log/slog"
 	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
@@ -111,25 +108,6 @@ type Target struct {
 	NodeStates func(context.Context) []results.NodeState
 	// Sampler observes the nodes for the diagnosis. It may be nil.
 	Sampler EvidenceSource
-}
-
-// Reporting says where the results of a run go. Every field is optional.
-//
-// Progress, Notice and ShowErrors are called one at a time, and may block: the measurement goes on, and Run waits for them
-// only before it returns. If too many calls are waiting, further calls are skipped, and Notice receives their number.
-type Reporting struct {
-	// Record has what the caller knows about the run. Measure adds what it has measured, when the load is over.
-	Record *results.Run
-	// Ledger is the path at which the ledger is saved during the run; see ledger.Recover.
-	Ledger string
-	// Out receives the timeline and the histograms during the run.
-	Out Sink
-	// History receives the history during the run. The caller appends the evidence, once it has added its own.
-	History io.Writer
-
-	Progress   func(results.Snapshot) // is called once an interval
-	Notice     func(i18n.Message)     // receives remarks before and after the load
-	ShowErrors func(i18n.Message)     // is called once a second for each kind of error that clients had, failed sends included
 }
 
 // Shard identifies one of Of generators; Index counts from 0.
@@ -239,15 +217,4 @@ func (c *Config) newGenerator(l *layout.Layout) *generator.Generator {
 		Clock:    c.Clock,
 		Log:      c.Log,
 	})
-}
-
-// Sink writes measurements during the run, so that the measurements survive if the generator dies. The coordinator calls a
-// Sink from one goroutine, about once an interval. The measurement does not wait for a Sink. An error ends the run as
-// incomplete, and so does a Sink that falls far behind.
-type Sink interface {
-	// Point appends one line to the timeline.
-	Point(p results.Point) error
-	// Interval appends one histogram, in microseconds, to the interval log of
-	// that name (results.LogSend and the like). h is valid only during the call.
-	Interval(name string, start, end time.Time, h *hdrhistogram.Histogram) error
 }

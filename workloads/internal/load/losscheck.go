@@ -150,7 +150,7 @@ func (c *lossCheck) readTopics(ctx context.Context) (*ledger.ReadBack, error) {
 
 	total, _ := c.collector.ledger.Progress()
 	if total.Acked >= longReadBack {
-		c.collector.out.showNotice(i18n.Sprintf("reading %s messages back, to check that none is lost", i18n.Count(total.Acked)))
+		c.collector.showNotice(i18n.Sprintf("reading %s messages back, to check that none is lost", i18n.Count(total.Acked)))
 	}
 
 	return c.topics.Read(ctx, c.readLimit(), c.route.absentBrokers())

@@ -28,14 +28,14 @@ func (*troubledNeighbor) InspectGroup(context.Context, string, string) (driver.G
 
 func (*troubledNeighbor) CountMembers(context.Context, string, string) (int, error) { return 1, nil }
 
-func (n *troubledNeighbor) GroupOffsets(context.Context, string, string) (topicPositions, error) {
+func (n *troubledNeighbor) GroupOffsets(context.Context, string, string) (map[driver.Queue]driver.Position, error) {
 	if n.from.IsZero() {
 		n.from = time.Now().Add(troubleAfter)
 	}
 	if time.Now().Before(n.from) {
-		return topicPositions{{}: {}}, nil
+		return map[driver.Queue]driver.Position{{}: {}}, nil
 	}
-	return topicPositions{{}: {Max: n.lag}}, n.err
+	return map[driver.Queue]driver.Position{{}: {Max: n.lag}}, n.err
 }
 
 func TestRunStopsForNeighbor(t *testing.T) {

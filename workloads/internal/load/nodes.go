@@ -42,4 +42,6 @@ func (list nodeList) brokersStoppedBy(target failover.Target) []string {
 }
 
 // isOffPath returns history.Event.IsOffPath for the role of a profiles.Node.
-func isOffPath(role string) bool { return role != profiles.RoleBroker && role != profiles.RoleProxy }
+func isOffPath(role string) bool {
+	return role == profiles.RoleNameServer || role == profiles.RoleController
+}

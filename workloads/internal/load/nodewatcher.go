@@ -37,6 +37,9 @@ type upState struct {
 
 // run polls until ctx ends. Nothing waits for a slow poll.
 func (w *nodeWatcher) run(ctx context.Context) {
+	w.lastUp = map[string]upState{}
+	w.down = map[string]history.Event{}
+
 	var lastPoll time.Time
 	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
 		if w.isDrill || len(w.down) > 0 || w.live.isFaultWatched() || time.Since(lastPoll) >= nodeIdleInterval {
@@ -46,6 +49,7 @@ func (w *nodeWatcher) run(ctx context.Context) {
 	}
 }
 
+// poll queries the nodes once. Other callers than run must wait until that has returned.
 func (w *nodeWatcher) poll(ctx context.Context) {
 	asked := w.clock.Elapsed()
 	nodes := w.query(ctx)

@@ -6,6 +6,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/HdrHistogram/hdrhistogram-go"
+
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/spool"
 	"rmqbench/results"
@@ -26,11 +28,41 @@ const (
 	maxDisplayDelay = 500 * time.Millisecond
 )
 
+// Reporting says where the results of a run go. Every field is optional.
+//
+// Progress, Notice and ShowErrors are called one at a time, and may block: the measurement goes on, and the run waits for them
+// only before it returns. If too many calls are waiting, further calls are skipped, and Notice receives their number.
+type Reporting struct {
+	// Record has what the caller knows about the run. load.Measure adds what it has measured, when the load is over.
+	Record *results.Run
+	// Ledger is the path at which the ledger is saved during the run; see ledger.Recover.
+	Ledger string
+	// Out receives the timeline and the histograms during the run.
+	Out Sink
+	// History receives the history during the run. The caller appends the evidence, once it has added its own.
+	History io.Writer
+
+	Progress   func(results.Snapshot) // is called once an interval
+	Notice     func(i18n.Message)     // receives remarks before and after the load
+	ShowErrors func(i18n.Message)     // is called once a second for each kind of error that clients had, failed sends included
+}
+
+// Sink writes measurements during the run, so that the measurements survive if the generator dies. The coordinator calls a
+// Sink from one goroutine, about once an interval. The measurement does not wait for a Sink. An error ends the run as
+// incomplete, and so does a Sink that falls far behind.
+type Sink interface {
+	// Point appends one line to the timeline.
+	Point(p results.Point) error
+	// Interval appends one histogram, in microseconds, to the interval log of
+	// that name (results.LogSend and the like). h is valid only during the call.
+	Interval(name string, start, end time.Time, h *hdrhistogram.Histogram) error
+}
+
 // output writes and shows the results of a run as they come. Its callers wait neither for the disk nor for the display,
 // and neither of these can stall the other. A display that is too slow misses intervals. The files never do: the run ends
 // if the disk is too slow, or at its first error.
 type output struct {
-	sink       Sink // sink, progress, ledgerPath and history are optional; see Config
+	sink       Sink // sink, progress, ledgerPath and history are optional; see Reporting
 	progress   func(results.Snapshot)
 	notice     func(i18n.Message)
 	ledgerPath string
@@ -45,7 +77,7 @@ type output struct {
 	err            error
 }
 
-func newOutput(cfg Config, c *clock.Run, end *ending) *output {
+func newOutput(cfg Reporting, c *clock.Run, end *ending) *output {
 	return &output{
 		sink:       cfg.Out,
 		progress:   cfg.Progress,
@@ -59,13 +91,10 @@ func newOutput(cfg Config, c *clock.Run, end *ending) *output {
 	}
 }
 
-// show calls a callback of Config, without waiting for it.
+// show calls a callback of Reporting, without waiting for it.
 func (o *output) show(callback func()) {
 	o.display.Offer(callback, func(n int) { o.notice(spool.DescribeSkipped(n)) })
 }
-
-// showNotice passes a remark to Config.Notice, without waiting for it.
-func (o *output) showNotice(m i18n.Message) { o.show(func() { o.notice(m) }) }
 
 // addInterval passes an interval on to the disk and to the display.
 func (o *output) addInterval(s results.Snapshot, entries []history.Entry, from, to time.Duration, l *ledger.Ledger) {

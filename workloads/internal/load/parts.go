@@ -35,24 +35,23 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 		setupBegan: clk.Now(),
 	}
 
-	samplers := &samplers{
+	co.samplers = &samplers{
 		lag:    newLagPoller(admin.lag, l),
 		slaves: newReplicaPoller(admin.replication, clk, replicaInterval(cfg.Plan, cfg.HasOtherUsers)),
-		live:   co.live,
 		nodes:  cfg.Nodes,
 		target: cfg.Sampler,
 	}
-	out := newOutput(cfg, clk, co.end)
-	co.collector = newCollector(generators, clk, cfg.Log, co.end, samplers, out)
+	out := newOutput(cfg.Reporting, clk, co.end)
+	co.collector = newCollector(generators, clk, cfg.Log, co.end, co.samplers, co.live, out)
 	for i := range cfg.Plan.Consumers {
 		co.groups = append(co.groups, co.newConsumerGroup(i))
 	}
-	samplers.groups = co.groups
+	co.samplers.groups = co.groups
 
 	co.provisioner = provision.New(admin.provisioner, co.protocol, l, cfg.Log)
 	co.events = newEventLog(clk, co.live, co.collector.recordEvent)
 	if cfg.NodeStates != nil {
-		samplers.nodeStates = co.newNodeWatcher()
+		co.samplers.nodeStates = co.newNodeWatcher()
 	}
 	co.deadLetters = newDeadLetterPoller(admin.deadLetters, l, clk, co.collector)
 	co.topics = readback.New(readback.Config{
@@ -118,6 +117,7 @@ func (co *coordinator) newPreflight() *preflight {
 		log:         co.log,
 		groups:      co.groups,
 		generators:  co.generators,
+		pinger:      co.admin.pinger,
 		clients:     co.cfg.Preflight,
 		brokers:     co.admin.brokers,
 		connections: connections,
@@ -180,14 +180,12 @@ func (co *coordinator) newNodeWatcher() *nodeWatcher {
 		collector: co.collector,
 		events:    co.events,
 		live:      co.live,
-		lastUp:    map[string]upState{},
-		down:      map[string]history.Event{},
 	}
 }
 
 // newScheduler returns the scheduler with the runners of its events. clientsClosed is as in rewindRunner.
 func (co *coordinator) newScheduler(clientsClosed <-chan struct{}) *scheduler {
-	lagPeaks := &lagPeakSampler{poller: co.collector.samplers.lag, clock: co.clock, background: &co.events.running}
+	lagPeaks := &lagPeakSampler{poller: co.samplers.lag, clock: co.clock, background: &co.events.running}
 	return &scheduler{
 		clock:      co.clock,
 		endLoad:    co.cfg.EndLoad,
@@ -195,13 +193,13 @@ func (co *coordinator) newScheduler(clientsClosed <-chan struct{}) *scheduler {
 		collector:  co.collector,
 		groups:     co.groups,
 		events:     co.events,
-		lagPeaks:   lagPeaks,
+		sampleLag:  lagPeaks.sampleAt,
 		rewinds: &rewindRunner{
 			clock:         co.clock,
 			log:           co.log,
 			collector:     co.collector,
 			events:        co.events,
-			lagPeaks:      lagPeaks,
+			sampleLag:     lagPeaks.sampleAt,
 			targetAhead:   co.targetClock.ahead,
 			clientsClosed: clientsClosed,
 		},
@@ -238,7 +236,6 @@ func (co *coordinator) newRouteWatcher() *routeWatcher {
 		events:    co.events,
 		live:      co.live,
 		state:     &co.route,
-		unrouted:  map[string]history.Event{},
 	}
 }
 
@@ -275,7 +272,7 @@ func (co *coordinator) newLossCheck() *lossCheck {
 func (co *coordinator) newFinalLagCheck() *finalLagCheck {
 	return &finalLagCheck{
 		reader:    co.admin.lag,
-		poller:    co.collector.samplers.lag,
+		poller:    co.samplers.lag,
 		layout:    co.layout,
 		clock:     co.clock,
 		log:       co.log,

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -24,7 +25,6 @@ import (
 type samplers struct {
 	lag        *lagPoller
 	slaves     *replicaPoller
-	live       *liveLog
 	nodes      func() []profiles.Node
 	nodeStates *nodeWatcher // may be nil
 	usage      *sysmon.Monitor
@@ -35,11 +35,11 @@ type samplers struct {
 	topologyRecorded bool
 }
 
-// startUsageMonitor takes the first sample of the nodes' resource usage.
-func (s *samplers) startUsageMonitor() { s.usage = sysmon.New(s.nodes) }
+// StartUsageMonitor takes the first sample of the nodes' resource usage.
+func (s *samplers) StartUsageMonitor() { s.usage = sysmon.New(s.nodes) }
 
-// startPolling queries the target in the background, until stop is called.
-func (s *samplers) startPolling() (stop func()) {
+// StartPolling queries the target in the background, until stop is called.
+func (s *samplers) StartPolling() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var polling sync.WaitGroup
 	polling.Go(func() { s.target.Run(ctx) })
@@ -55,13 +55,42 @@ func (s *samplers) startPolling() (stop func()) {
 	}
 }
 
-// takePoint returns what was sampled since the last call.
-func (s *samplers) takePoint() results.Point {
+// TakePoint returns what was sampled since the last call.
+func (s *samplers) TakePoint() results.Point {
 	p := results.Point{Lag: s.lag.take(), Nodes: s.usage.Sample()}
 	p.Behind, p.Samples.ReplicationLag = s.slaves.take()
 	p.Samples.QueueLag = s.lag.takeQueues()
-	p.Events, p.Cluster = s.live.take()
 	return p
+}
+
+// DiscardUsage leaves the resource usage so far out of the first interval.
+func (s *samplers) DiscardUsage() { s.usage.Sample() }
+
+// Finish takes the samples that belong to the last interval.
+func (s *samplers) Finish() { s.target.Finish(context.Background()) }
+
+// Summarize sets the nodes and the replication of a run.
+func (s *samplers) Summarize(run *results.Run) {
+	run.Nodes = mergeNodes(s.usage.Nodes(), run.Nodes)
+	run.Replication = s.slaves.summary()
+}
+
+// mergeNodes returns the nodes whose resources were monitored, with what the caller has said about them, followed by the
+// other nodes that the caller has described.
+func mergeNodes(monitored, described []results.Node) []results.Node {
+	for _, node := range described {
+		i := slices.IndexFunc(monitored, func(n results.Node) bool { return n.Name == node.Name })
+		if i < 0 {
+			monitored = append(monitored, node)
+			continue
+		}
+
+		monitored[i].Settings = node.Settings
+		monitored[i].Command = cmp.Or(monitored[i].Command, node.Command)
+		monitored[i].Version = cmp.Or(monitored[i].Version, node.Version)
+	}
+
+	return monitored
 }
 
 const (
@@ -213,8 +242,6 @@ func (r *replicaPoller) summary() (all []results.Replication) {
 
 const (
 	lagInterval  = time.Second
-	lagTimeout   = 2 * time.Second
-	unknownLag   = -1
 	maxQueueLags = 1024 // limit on a group's per-queue lags in the timeline
 )
 
@@ -294,7 +321,7 @@ func (l *lagPoller) samplePeak(ctx context.Context, c *workloads.Consumer) {
 }
 
 func (l *lagPoller) queryLag(ctx context.Context, c *workloads.Consumer) int64 {
-	ctx, cancel := context.WithTimeout(ctx, l.layout.ScaleTimeout(lagTimeout))
+	ctx, cancel := context.WithTimeout(ctx, l.layout.ScaleTimeout(queryTimeout))
 	defer cancel()
 
 	if reader, ok := l.reader.(driver.QueueLagReader); ok && l.layout.Topics[c.Topic].Count == 0 {
@@ -344,4 +371,25 @@ func (l *lagPoller) takeQueues() map[string]map[string][]int64 {
 	defer l.mu.Unlock()
 	defer clear(l.queues)
 	return maps.Clone(l.queues)
+}
+
+// lagPeakSampler adds samples of the lag at the times when events let a group drain a backlog.
+type lagPeakSampler struct {
+	poller     *lagPoller
+	clock      *clock.Run
+	background *sync.WaitGroup
+}
+
+// sampleAt samples the lag of a group at a time of the run. The sample is taken in the background, so that no event is
+// delayed. It still sees the peak, because the group needs several round trips before it commits anything.
+func (s *lagPeakSampler) sampleAt(at time.Duration, c *workloads.Consumer) {
+	if s.poller.reader == nil || c.Broadcast || at > s.clock.LoadEnd() { // after the load, a backlog no longer grows
+		return
+	}
+
+	s.background.Go(func() {
+		if s.clock.WaitUntil(at) {
+			s.poller.samplePeak(s.clock.Context(), c)
+		}
+	})
 }

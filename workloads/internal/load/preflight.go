@@ -14,9 +14,6 @@ import (
 	"rmqbench/workloads/internal/resources"
 )
 
-// maxChecks bounds how many checks before the load run concurrently.
-const maxChecks = 16
-
 // preflight refuses a plan that cannot work on this target or in these generators, before any load is sent.
 type preflight struct {
 	layout     *layout.Layout
@@ -25,6 +22,7 @@ type preflight struct {
 	generators fleet
 
 	// A check is left out if the interface that it needs is nil.
+	pinger      driver.Pinger
 	clients     driver.Preflight
 	brokers     driver.BrokerLister
 	connections driver.ConnectionCounter

@@ -18,28 +18,6 @@ import (
 	"rmqbench/workloads/internal/payload"
 )
 
-// TestFaultsWithinFaults: missing messages belong to the fault that ended first,
-// although the faults are listed in the order in which they began.
-func TestFaultsWithinFaults(t *testing.T) {
-	t.Parallel()
-
-	var d faultLog
-	d.addFault(results.Fault{Action: "kill", AtMillis: 15_000}, nil)
-	d.addFault(results.Fault{Action: "partition", AtMillis: 10_000}, nil)
-	d.addFault(results.Fault{Action: "stop", AtMillis: 50_000}, nil)
-
-	var ended, faulted []string
-	listed := d.results()
-	for i, f := range d.watched {
-		ended = append(ended, f.Action)
-		faulted = append(faulted, listed[i].Action)
-	}
-
-	if ended[0] != "kill" || ended[1] != "partition" || faulted[0] != "partition" || faulted[1] != "kill" {
-		t.Errorf("over %v, faulted %v", ended, faulted)
-	}
-}
-
 // trimmedTopic is a topic whose queue has lost message 0, and begins at offset min.
 type trimmedTopic struct {
 	driver.Admin

@@ -22,7 +22,7 @@ type rewindRunner struct {
 	log           *slog.Logger
 	collector     *collector
 	events        *eventLog
-	lagPeaks      *lagPeakSampler
+	sampleLag     LagSampler
 	targetAhead   time.Duration   // how far the target's clock is ahead of this machine's
 	clientsClosed <-chan struct{} // closed when the last delivery has been accounted for
 }
@@ -44,7 +44,7 @@ func (r *rewindRunner) startRewind(ctx context.Context, at time.Duration, g *con
 			return i18n.Message{}, i18n.CodedErrorf("rewind.failed", "resetting the group to %s: %w", place, err)
 		}
 
-		r.lagPeaks.sampleAt(at, g.spec)
+		r.sampleLag(at, g.spec)
 		ev.Rewind.Queues = len(offsets)
 		r.events.announceEvent(ev, describeReset(place, len(offsets)))
 
@@ -195,12 +195,4 @@ func (r *rewindRunner) awaitReplay(g *consumerGroup, progress *replay) {
 
 		isLastUpdate = !clock.Sleep(shortRound, r.clientsClosed)
 	}
-}
-
-func describeReplay(r *results.Rewind) i18n.Message {
-	if r.FirstMillis < 0 {
-		return i18n.Coded("rewind.replayed", "%d of %d messages were replayed", r.Replayed, r.Expected)
-	}
-	return i18n.Coded("rewind.replayedAfter", "%d of %d messages were replayed, the first after %s",
-		r.Replayed, r.Expected, time.Duration(r.FirstMillis)*time.Millisecond)
 }

@@ -52,6 +52,7 @@ type routeWatcher struct {
 
 // run polls the route until ctx ends.
 func (w *routeWatcher) run(ctx context.Context) {
+	w.unrouted = map[string]history.Event{}
 	var lastPoll time.Duration
 	wasFailing := false
 

@@ -15,6 +15,9 @@ import (
 	"rmqbench/workloads/internal/load/search"
 )
 
+// phaseEndLead lets remote generators learn the end of an open-ended phase.
+const phaseEndLead = 10 * time.Millisecond
+
 // steering lets a search decide the phases of a run. It implements search.Load.
 type steering struct {
 	plan       *workloads.Plan

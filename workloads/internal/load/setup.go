@@ -3,7 +3,6 @@ package load
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -17,41 +16,32 @@ import (
 )
 
 const (
-	registerTimeout   = 40 * time.Second
-	setupPollInterval = 100 * time.Millisecond
 	// unknownDelay stands for a delay that the run could not read. It is longer than any run.
 	unknownDelay = 365 * 24 * time.Hour
 )
 
 // setUp brings the target and the generators to where the load can begin. Nothing is sent yet.
 func (co *coordinator) setUp(ctx context.Context) error {
+	checks := co.newPreflight()
+	clients := &clientStarter{layout: co.layout, groups: co.groups, generators: co.generators, collector: co.collector}
+
 	return runSteps(ctx,
-		co.awaitTarget,
-		co.checkTopicsExist,
+		checks.awaitTarget,
+		checks.checkTopicsExist,
 		co.offsets.findGroups,
 		co.createTopics,
 		co.createGroups,
 		co.sharing.checkMembers,
-		co.newPreflight().run,
+		checks.run,
 		co.announceTopology,
 		co.confirmSending,
 		co.sharing.checkBacklogs,
 		co.setStartOffsets,
 		co.prepareFaults,
 		co.prepareGenerators,
-		co.startClients,
+		clients.run,
 		co.offsets.beginReading,
 	)
-}
-
-// runSteps calls the steps in order, until one fails.
-func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // setUpUnlessStopped calls setUp, and cancels it if watchSetup returns an error.
@@ -101,26 +91,6 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 	return nil
 }
 
-// awaitTarget waits for brokers to register. Any other error is returned at once.
-func (co *coordinator) awaitTarget(ctx context.Context) error {
-	if co.admin.pinger == nil {
-		return nil
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
-	defer cancel()
-
-	for {
-		err := co.admin.pinger.Ping(ctx)
-		if err == nil {
-			return nil
-		}
-		if !errors.Is(err, driver.ErrNoBroker) || !clock.Sleep(setupPollInterval, ctx.Done()) {
-			return i18n.Errorf("reaching the cluster: %w", err)
-		}
-	}
-}
-
 // createTopics creates the run's own topics.
 func (co *coordinator) createTopics(ctx context.Context) error {
 	for _, t := range co.plan.Topics {
@@ -130,34 +100,6 @@ func (co *coordinator) createTopics(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// checkTopicsExist must precede every send, because a broker with autoCreateTopicEnable would create a missing topic.
-// The session's lookup of clusters cannot replace it: that lookup precedes awaitTarget, and tolerates errors.
-func (co *coordinator) checkTopicsExist(ctx context.Context) error {
-	if co.admin.brokers == nil {
-		return nil
-	}
-
-	// The preflight checks the other existing topics, in the way in which their clients reach them.
-	var names []string
-	for _, t := range co.layout.Resources.OfKind(resources.Topic).Existing() {
-		if co.plan.IsApplicationTopic(t.PlanName) || t.Purpose == resources.Traces {
-			names = append(names, t.Names()...)
-		}
-	}
-
-	return driver.ForEach(ctx, len(names), adminConcurrency, func(ctx context.Context, i int) error {
-		topic := names[i]
-		_, err := co.admin.brokers.Brokers(ctx, topic)
-		if errors.Is(err, driver.ErrNoTopic) {
-			err = driver.ErrNoTopic // the name server's own words add nothing
-		}
-		if err != nil {
-			return i18n.Errorf("looking up the existing topic %s: %w", topic, err)
-		}
-		return nil
-	})
 }
 
 // createGroups creates the run's own consumer groups.
@@ -173,8 +115,8 @@ func (co *coordinator) createGroups(ctx context.Context) error {
 
 // announceTopology shows the findings that follow from the routes alone. It never fails.
 func (co *coordinator) announceTopology(ctx context.Context) error {
-	for _, finding := range co.collector.samplers.discoverTopology(ctx, co.layout) {
-		co.collector.out.showNotice(finding)
+	for _, finding := range co.samplers.discoverTopology(ctx, co.layout) {
+		co.collector.showNotice(finding)
 	}
 	return nil
 }
@@ -228,7 +170,7 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 		EarlierRuns: co.sharing.earlierRuns,
 	}
 	if _, hasProcess := co.cfg.Driver.(driver.Subprocess); hasProcess {
-		co.collector.out.showNotice(i18n.Sprintf("Preparing the JVM of the clients …"))
+		co.collector.showNotice(i18n.Sprintf("Preparing the JVM of the clients …"))
 	}
 	if err := co.generators.prepare(ctx, co.clock, common); err != nil {
 		return err

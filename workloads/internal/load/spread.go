@@ -10,39 +10,47 @@ import (
 	"rmqbench/workloads/internal/load/layout"
 )
 
-// startClients starts the members and the producers. It returns when the members own their queues and have consumed what was
+// clientStarter starts the clients of a run, in all generators.
+type clientStarter struct {
+	layout     *layout.Layout
+	groups     consumerGroups
+	generators fleet
+	collector  *collector
+}
+
+// run starts the members and the producers. It returns when the members own their queues and have consumed what was
 // there before the run.
-func (co *coordinator) startClients(ctx context.Context) error {
-	start := []func(context.Context) error{co.groups.startMembers, co.awaitBacklogs, co.startProducers}
-	if co.layout.SpreadsClients() {
-		start = []func(context.Context) error{co.spreadClients, co.awaitBacklogs}
+func (s *clientStarter) run(ctx context.Context) error {
+	start := []func(context.Context) error{s.groups.startMembers, s.awaitBacklogs, s.startProducers}
+	if s.layout.SpreadsClients() {
+		start = []func(context.Context) error{s.spreadClients, s.awaitBacklogs}
 	}
 	if err := runSteps(ctx, start...); err != nil {
 		return err
 	}
 
-	co.collector.awaitJournals() // nothing is sent if a member has just declined a message
+	s.collector.awaitJournals() // nothing is sent if a member has just declined a message
 	return nil
 }
 
 // spreadClients starts the members and the producers side by side, so that both take one interval together; see
 // layout.Layout.StartOffset.
-func (co *coordinator) spreadClients(ctx context.Context) error {
-	co.collector.out.showNotice(i18n.Sprintf("Starting the clients one by one over %s, the interval at which each polls its "+
-		"routes, so that a fault meets them at different points of it …", co.layout.RoutePollInterval.String()))
+func (s *clientStarter) spreadClients(ctx context.Context) error {
+	s.collector.showNotice(i18n.Sprintf("Starting the clients one by one over %s, the interval at which each polls its "+
+		"routes, so that a fault meets them at different points of it …", s.layout.RoutePollInterval.String()))
 
 	starts, ctx := errgroup.WithContext(ctx)
-	starts.Go(func() error { return co.groups.startMembers(ctx) })
-	starts.Go(func() error { return co.startProducers(ctx) })
+	starts.Go(func() error { return s.groups.startMembers(ctx) })
+	starts.Go(func() error { return s.startProducers(ctx) })
 	return starts.Wait()
 }
 
-func (co *coordinator) awaitBacklogs(ctx context.Context) error {
-	return co.generators.each(func(g *link) error { return g.AwaitBacklogs(ctx) })
+func (s *clientStarter) awaitBacklogs(ctx context.Context) error {
+	return s.generators.each(func(g *link) error { return g.AwaitBacklogs(ctx) })
 }
 
-func (co *coordinator) startProducers(ctx context.Context) error {
-	return co.generators.each(func(g *link) error { return g.StartProducers(ctx) })
+func (s *clientStarter) startProducers(ctx context.Context) error {
+	return s.generators.each(func(g *link) error { return g.StartProducers(ctx) })
 }
 
 // describeSparseRanges says so if a fault has caused an outage, and too few clients cover the interval of their route polls.

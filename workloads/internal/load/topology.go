@@ -59,7 +59,7 @@ func (s *samplers) discoverTopology(ctx context.Context, l *layout.Layout) (find
 
 	topology := s.target.Discover(ctx, topics, func(name string) bool { return own[name] })
 	for _, g := range s.groups {
-		topology.Groups = append(topology.Groups, g.describeTopology(l.MembersAtStart(g.spec)))
+		topology.Groups = append(topology.Groups, describeGroup(g, l.MembersAtStart(g.spec)))
 	}
 	s.topology = &topology
 
@@ -69,7 +69,7 @@ func (s *samplers) discoverTopology(ctx context.Context, l *layout.Layout) (find
 	return findings
 }
 
-func (g *consumerGroup) describeTopology(members int) results.GroupTopology {
+func describeGroup(g *consumerGroup, members int) results.GroupTopology {
 	return results.GroupTopology{
 		Name:      g.spec.Name,
 		Topic:     g.spec.Topic,
@@ -82,13 +82,13 @@ func (g *consumerGroup) describeTopology(members int) results.GroupTopology {
 	}
 }
 
-// addNodeSamples completes the point of an interval that has ended. Each finding from a change of the topology becomes an
+// AddNodeSamples completes the point of an interval that has ended. Each finding from a change of the topology becomes an
 // event.
-func (s *samplers) addNodeSamples(p *results.Point) {
+func (s *samplers) AddNodeSamples(p *results.Point) {
 	var t results.Topology
 	p.Samples.Nodes, t = s.target.Take(p)
 	for _, g := range s.groups {
-		t.Groups = append(t.Groups, g.describeTopology(g.size()))
+		t.Groups = append(t.Groups, describeGroup(g, g.size()))
 	}
 
 	switch {

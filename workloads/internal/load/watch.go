@@ -121,11 +121,11 @@ func (w *offsetWatcher) inspectGroup(ctx context.Context, g *observedGroup) erro
 	}
 
 	if g.stopsRun && g.client.Pops {
-		w.collector.out.showNotice(i18n.Sprintf("consumer group %s uses POP, so its lag leaves out the messages that it has "+
+		w.collector.showNotice(i18n.Sprintf("consumer group %s uses POP, so its lag leaves out the messages that it has "+
 			"fetched and not finished, and abortOnFail may stop the run late", g.onTarget))
 	}
 	if g.members == 0 {
-		w.collector.out.showNotice(i18n.Sprintf("the brokers list no member of consumer group %s: either its application is not "+
+		w.collector.showNotice(i18n.Sprintf("the brokers list no member of consumer group %s: either its application is not "+
 			"running, or it consumes through a proxy", g.onTarget))
 	}
 	return nil
@@ -234,7 +234,7 @@ func (w *offsetWatcher) awaitCatchUp(ctx context.Context, since time.Time) error
 	}
 
 	behind := i18n.Count(w.totalLag())
-	w.collector.out.showNotice(i18n.Sprintf("Waiting for the application to catch up with %s messages …", behind))
+	w.collector.showNotice(i18n.Sprintf("Waiting for the application to catch up with %s messages …", behind))
 
 	var progress lag.Progress
 	for !w.haveCaughtUp(since) && progress.Add(w.clock.Now(), w.totalLag()) {
@@ -284,7 +284,7 @@ func (w *offsetWatcher) checkProtected(g *observedGroup) {
 	problem := i18n.Coded("watch.unprotected", "abortOnFail cannot protect consumer group %s, because its offsets "+
 		"could not be read for %s (%v)", g.onTarget, maxUnprotected, g.readErr)
 	if plan := w.layout.Plan; plan.Drill || len(plan.Faults()) > 0 {
-		w.collector.out.showNotice(problem)
+		w.collector.showNotice(problem)
 		g.lastRead = w.clock.Now() // the next notice is due after the same time
 		return
 	}
