@@ -16,6 +16,7 @@ import (
 	"rmqbench/workloads/internal/fleet"
 	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/profiling"
 	"rmqbench/workloads/internal/session"
 	"rmqbench/workloads/internal/usage"
@@ -269,8 +270,8 @@ func (r *run) sessionConfig() session.Config {
 }
 
 // reporting says where the results of the run's own load go.
-func (r *run) reporting() load.Reporting {
-	reporting := load.Reporting{
+func (r *run) reporting() collect.Reporting {
+	reporting := collect.Reporting{
 		Record:   r.record,
 		Ledger:   filepath.Join(r.dir, results.LedgerFile),
 		Out:      r.writer,

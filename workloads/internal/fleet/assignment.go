@@ -7,6 +7,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/rpc"
 )
 
@@ -47,7 +48,7 @@ func (f *Fleet) Begin(ctx context.Context, a Assignment, log io.Writer) error {
 	job.Profile.AdminAccess = profiles.Access{} // generators send no admin requests
 	job.Profile.Java.Cold = job.Profile.Java.Cold || a.Cold
 
-	return load.CallAll(f.generators, func(i int, conn *rpc.Conn) error {
+	return collect.CallAll(f.generators, func(i int, conn *rpc.Conn) error {
 		logMethod.Handle(conn, func(_ context.Context, line string) (rpc.None, error) {
 			_, err := io.WriteString(log, line)
 			return rpc.None{}, err
@@ -64,7 +65,7 @@ func (f *Fleet) End(abort context.Context) error {
 	ctx, cancel := context.WithTimeout(abort, endTimeout)
 	defer cancel()
 
-	return load.CallAll(f.generators, func(_ int, conn *rpc.Conn) error {
+	return collect.CallAll(f.generators, func(_ int, conn *rpc.Conn) error {
 		_, err := endMethod.Call(ctx, conn, rpc.None{})
 		return err
 	})

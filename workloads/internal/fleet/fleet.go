@@ -23,7 +23,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/usage"
 )
 
@@ -38,8 +38,8 @@ const AnyIndex = -1
 
 // Fleet is a set of generator processes that share the load of runs. A lost generator is not replaced.
 type Fleet struct {
-	elsewhere  bool                 // the user starts the generators, on other machines
-	generators []load.GeneratorConn // by index
+	elsewhere  bool                    // the user starts the generators, on other machines
+	generators []collect.GeneratorConn // by index
 	children   []localGenerator
 }
 
@@ -52,11 +52,11 @@ type localGenerator struct {
 // New returns a fleet of n generators, none of which is connected yet. elsewhere says that the user starts them on other
 // machines.
 func New(n int, elsewhere bool) *Fleet {
-	return &Fleet{elsewhere: elsewhere, generators: make([]load.GeneratorConn, n)}
+	return &Fleet{elsewhere: elsewhere, generators: make([]collect.GeneratorConn, n)}
 }
 
 // Generators returns the connections to the generators, by index.
-func (f *Fleet) Generators() []load.GeneratorConn { return f.generators }
+func (f *Fleet) Generators() []collect.GeneratorConn { return f.generators }
 
 // CheckJob returns a usage error if the generators cannot run a job.
 func (f *Fleet) CheckJob(job Job) error { return checkJob(job, len(f.generators)) }
@@ -135,7 +135,7 @@ func (f *Fleet) Err() error {
 // lostIndex returns the index of the first generator whose connection has ended, or -1.
 func (f *Fleet) lostIndex() int { return slices.IndexFunc(f.generators, isLost) }
 
-func isLost(generator load.GeneratorConn) bool {
+func isLost(generator collect.GeneratorConn) bool {
 	return generator.Conn != nil && generator.Conn.Context().Err() != nil
 }
 

@@ -6,7 +6,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/drivers"
-	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/internal/usage"
 )
@@ -41,7 +41,7 @@ func (f *Fleet) Install(ctx context.Context, job Job, want string, notice func(i
 		Client:   job.Profile.Client,
 	}
 
-	return load.CallAll(f.generators, func(i int, conn *rpc.Conn) error {
+	return collect.CallAll(f.generators, func(i int, conn *rpc.Conn) error {
 		noticeMethod.Handle(conn, func(_ context.Context, text i18n.Message) (rpc.None, error) {
 			notice(i18n.MessageOf(i18n.Errorf("generator %d (%s): %w", i, f.generators[i].Host, text.Err())))
 			return rpc.None{}, nil

@@ -15,7 +15,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/build"
-	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/internal/usage"
 )
@@ -97,7 +97,7 @@ func acceptGenerators(ctx context.Context, listener net.Listener, arrivals chan<
 // freeIndex returns the first index that has no generator, or -1. When a generator on another machine disconnects, its index
 // becomes free, because the user can start the generator again.
 func (f *Fleet) freeIndex() int {
-	return slices.IndexFunc(f.generators, func(g load.GeneratorConn) bool {
+	return slices.IndexFunc(f.generators, func(g collect.GeneratorConn) bool {
 		return g.Conn == nil || (f.elsewhere && isLost(g))
 	})
 }
@@ -107,7 +107,7 @@ func (f *Fleet) admit(a arrival) (index int, err error) {
 	index = a.Index
 	if index == AnyIndex {
 		index = f.freeIndex()
-		f.generators[index] = load.GeneratorConn{}
+		f.generators[index] = collect.GeneratorConn{}
 	}
 
 	switch own := build.Identify(); {
@@ -119,7 +119,7 @@ func (f *Fleet) admit(a arrival) (index int, err error) {
 			index, a.Host, len(f.generators)-1)
 	}
 
-	f.generators[index] = load.GeneratorConn{Conn: a.conn, Host: a.Host}
+	f.generators[index] = collect.GeneratorConn{Conn: a.conn, Host: a.Host}
 	return index, nil
 }
 

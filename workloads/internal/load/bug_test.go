@@ -11,6 +11,7 @@ import (
 	"rmqbench/internal/bug"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/collect"
 )
 
 func TestRunCleansUpAfterPanic(t *testing.T) {
@@ -19,15 +20,15 @@ func TestRunCleansUpAfterPanic(t *testing.T) {
 	// Each defect is planted after the first interval.
 	for name, plant := range map[string]func(*coordinator){
 		"summary": func(co *coordinator) {
-			co.collector.view(func(*accounting.Aggregator) { co.cfg.Record = nil })
+			co.collector.View(func(*accounting.Aggregator) { co.cfg.Record = nil })
 		},
 		"judge during the load": func(co *coordinator) {
-			co.collector.view(func(*accounting.Aggregator) { co.collector.history.Judge = nil })
+			co.collector.View(func(*accounting.Aggregator) { co.collector.History.Judge = nil })
 		},
 		"round": func(co *coordinator) {
-			co.collector.view(func(a *accounting.Aggregator) { a.Ledger = nil })
+			co.collector.View(func(a *accounting.Aggregator) { a.Ledger = nil })
 		},
-		"disk":    func(co *coordinator) { co.collector.out.disk.Add(func() { panic("planted") }) },
+		"disk":    func(co *coordinator) { co.collector.Out.Disk.Add(func() { panic("planted") }) },
 		"display": func(*coordinator) { panic("planted") },
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -47,7 +48,7 @@ func TestRunCleansUpAfterPanic(t *testing.T) {
 			}
 			local := cfg.newGenerator(l)
 			defer local.Close()
-			co = newCoordinator(cfg, l, fleet{{Control: local}})
+			co = newCoordinator(cfg, l, collect.Fleet{{Control: local}})
 
 			if m, err := co.run(t.Context()); m != nil || !errors.Is(err, bug.Err) {
 				t.Errorf("%s: got %v", name, err)

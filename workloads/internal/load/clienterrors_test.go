@@ -9,6 +9,8 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/collect"
+	"rmqbench/workloads/internal/load/verify"
 )
 
 // failingTarget reports an error every period until a time, as a client that retries does.
@@ -95,7 +97,7 @@ func (a laggingAdmin) Lag(ctx context.Context, _ string, _ ...string) (int64, er
 func TestLostWithoutLag(t *testing.T) {
 	t.Parallel()
 
-	for lag, want := range map[int64]int64{unknownLag: 0, 1: 0, 0: 1} {
+	for lag, want := range map[int64]int64{collect.UnknownLag: 0, 1: 0, 0: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			fake := newTarget()
 			fake.plant = func(m *driver.Message) (a anomaly) {
@@ -106,7 +108,7 @@ func TestLostWithoutLag(t *testing.T) {
 			}
 
 			plan := simplePlan(50, time.Second)
-			plan.Phases[1].Duration = 2 * idleAfter
+			plan.Phases[1].Duration = 2 * verify.IdleAfter
 			cfg := configOf(fake, plan)
 			cfg.Admin = laggingAdmin{cfg.Admin.(fakeAdmin), lag}
 			run, err := Run(t.Context(), cfg)

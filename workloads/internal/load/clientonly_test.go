@@ -35,7 +35,7 @@ func clientOnlyCoordinator(t *testing.T, workload string, groups *scriptedGroups
 	cfg := configOf(newTarget(), parsePlan(t, workload+"\nphases: {a: {duration: 1s, arrivals: 5/s}}"))
 	cfg.ClientOnly = true
 	co := idleCoordinator(t, cfg)
-	co.sharing.client = groups
+	co.sharing.Client = groups
 	must(t, co.prepareGenerators(t.Context()))
 	return co
 }
@@ -50,7 +50,7 @@ func TestTinyMessageIsOwn(t *testing.T) {
 	payload.NewBuilder(co.plan, 0).Fill(&m, 0, 1)
 	payload.StampMessage(&m, co.layout.Run, nil)
 	groups.uncommitted = &driver.Received{Body: m.Body, Identity: m.Properties[0].Value}
-	if consumedAll, err := co.sharing.settleGroup(co.groups[0]); consumedAll || err != nil {
+	if consumedAll, err := co.sharing.SettleGroup(co.groups[0]); consumedAll || err != nil {
 		t.Errorf("consumed all: %v, %v", consumedAll, err)
 	}
 }
@@ -61,10 +61,10 @@ func TestOtherMemberJoinsAndLeaves(t *testing.T) {
 	groups := new(scriptedGroups)
 	co := clientOnlyCoordinator(t, "consumers: {c: }", groups)
 	for _, groups.members = range [][]string{{co.layout.RunMark(), "app"}, {co.layout.RunMark()}} {
-		co.sharing.updateMembers(t.Context(), co.groups[0])
+		co.sharing.UpdateMembers(t.Context(), co.groups[0])
 	}
 
-	if co.end.cause().Reason.Code != "group.joined" {
-		t.Errorf("%+v", co.end.cause().Reason)
+	if co.end.Cause().Reason.Code != "group.joined" {
+		t.Errorf("%+v", co.end.Cause().Reason)
 	}
 }

@@ -18,11 +18,16 @@ import (
 	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
+	"rmqbench/workloads/internal/load/drive"
 	"rmqbench/workloads/internal/load/failover"
 	"rmqbench/workloads/internal/load/generator"
 	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/load/observe"
 	"rmqbench/workloads/internal/load/provision"
 	"rmqbench/workloads/internal/load/readback"
+	"rmqbench/workloads/internal/load/setup"
+	"rmqbench/workloads/internal/load/verify"
 )
 
 const (
@@ -42,35 +47,35 @@ type coordinator struct {
 	protocol driver.Explainer
 
 	// These parts serve several stages of the run.
-	end          *ending
-	generators   fleet
-	collector    *collector
-	samplers     *samplers
-	groups       consumerGroups
+	end          *collect.Ending
+	generators   collect.Fleet
+	collector    *collect.Collector
+	samplers     *observe.Samplers
+	groups       drive.ConsumerGroups
 	provisioner  *provision.Provisioner
-	sharing      *sharingMonitor
-	backlogs     *backlogReader // nil unless the run only consumes, and can read positions
-	offsets      *offsetWatcher
+	sharing      *observe.SharingMonitor
+	backlogs     *observe.BacklogReader // nil unless the run only consumes, and can read positions
+	offsets      *observe.OffsetWatcher
 	topics       *readback.Reader
-	deadLetters  *deadLetterPoller
+	deadLetters  *observe.DeadLetterPoller
 	faultMonitor *failover.Monitor
-	replicas     *replicaWaiter
-	events       *eventLog
-	live         *liveLog
+	replicas     *drive.ReplicaWaiter
+	events       *collect.EventLog
+	live         *collect.LiveLog
 
 	// One stage finds these out for a later stage.
 	setupBegan  time.Time
-	targetClock targetClock
-	faults      faultLog
-	route       routeState
+	targetClock setup.TargetClock
+	faults      drive.FaultLog
+	route       observe.RouteState
 	nodeDeath   *results.Fault
-	afterDrain  activity
+	afterDrain  verify.Activity
 }
 
 // run makes the measurement. Its stages are in setup.go, in this file, and in evidence.go.
 func (co *coordinator) run(ctx context.Context) (m *analysis.Measurement, err error) {
 	defer func() {
-		display := co.collector.out.display
+		display := co.collector.Out.Display
 		display.Flush()
 		if panicked := display.Err(); panicked != nil {
 			m, err = nil, errors.Join(err, panicked)
@@ -81,7 +86,7 @@ func (co *coordinator) run(ctx context.Context) (m *analysis.Measurement, err er
 
 	// However the run ends, it deletes what it has created, and says what it could not delete.
 	defer func() {
-		leftovers := co.provisioner.Delete(co.route.lacksBroker())
+		leftovers := co.provisioner.Delete(co.route.LacksBroker())
 		if m != nil {
 			m.Notes = append(m.Notes, leftovers)
 		} else if err != nil && !leftovers.IsZero() {
@@ -89,14 +94,14 @@ func (co *coordinator) run(ctx context.Context) (m *analysis.Measurement, err er
 		}
 	}()
 
-	if err := runSteps(ctx, co.setUpUnlessStopped, co.startLoad); err != nil {
+	if err := setup.RunSteps(ctx, co.setUpUnlessStopped, co.startLoad); err != nil {
 		co.abandonStart(err)
-		return nil, cmp.Or(co.collector.bugs.Err(), err)
+		return nil, cmp.Or(co.collector.Bugs.Err(), err)
 	}
 
 	co.runLoad(ctx)
-	co.collector.stopOnPanic(func() { m = co.gatherEvidence(ctx) })
-	if err := cmp.Or(co.collector.bugs.Err(), co.collector.out.disk.Err()); err != nil {
+	co.collector.StopOnPanic(func() { m = co.gatherEvidence(ctx) })
+	if err := cmp.Or(co.collector.Bugs.Err(), co.collector.Out.Disk.Err()); err != nil {
 		return nil, err
 	}
 	return m, nil
@@ -108,34 +113,34 @@ func (co *coordinator) showClientErrors() (stop func()) {
 		return func() {}
 	}
 
-	show := func(m i18n.Message) { co.collector.out.show(func() { co.cfg.ShowErrors(m) }) }
-	return startErrorFeed(&co.collector.errors, co.protocol, show)
+	show := func(m i18n.Message) { co.collector.Out.Show(func() { co.cfg.ShowErrors(m) }) }
+	return collect.StartErrorFeed(&co.collector.Errors, co.protocol, show)
 }
 
 // abandonStart closes the clients of a run that cannot start.
 func (co *coordinator) abandonStart(cause error) {
-	co.end.abort(i18n.MessageOf(cause))
+	co.end.Abort(i18n.MessageOf(cause))
 	co.stopGenerators()
-	if co.collector.ledger != nil { // the rounds have begun
-		co.collector.awaitJournals() // the last errors of the clients may explain the failure
+	if co.collector.Ledger != nil { // the rounds have begun
+		co.collector.AwaitJournals() // the last errors of the clients may explain the failure
 	}
-	co.collector.close()
+	co.collector.Close()
 }
 
 // startLoad sets when the load begins, here and in all generators.
 func (co *coordinator) startLoad(ctx context.Context) error {
-	lead := startLead
+	lead := collect.StartLead
 	hasSeveralMembers := func(c workloads.Consumer) bool { return c.Members > 1 }
-	if co.generators.isRemote() || slices.ContainsFunc(co.plan.Consumers, hasSeveralMembers) {
+	if co.generators.IsRemote() || slices.ContainsFunc(co.plan.Consumers, hasSeveralMembers) {
 		lead = longStartLead
 	}
 
-	co.collector.setStart(lead)
-	if err := co.generators.each(func(g *link) error { return g.Start(ctx, co.clock.Start) }); err != nil {
+	co.collector.SetStart(lead)
+	if err := co.generators.Each(func(g *collect.Link) error { return g.Start(ctx, co.clock.Start) }); err != nil {
 		return err
 	}
 
-	co.collector.startIntervals(cmp.Or(max(0, co.plan.Limits.Interval), time.Second))
+	co.collector.StartIntervals(cmp.Or(max(0, co.plan.Limits.Interval), time.Second))
 	return nil
 }
 
@@ -149,22 +154,22 @@ func (co *coordinator) runLoad(ctx context.Context) {
 
 	clientsClosed := make(chan struct{})
 	var running sync.WaitGroup
-	running.Go(func() { co.newScheduler(clientsClosed).run(loadCtx) })
+	running.Go(func() { co.newScheduler(clientsClosed).Run(loadCtx) })
 	running.Go(func() { co.watchTarget(loadCtx) })
 	running.Go(co.announceMeasuring)
 	running.Go(co.endLoadOnRequest)
 	running.Go(func() {
 		co.awaitSent()
-		co.afterDrain = co.newDrain().run()
-		co.end.stop(history.Abort{})
+		co.afterDrain = co.newDrain().Run()
+		co.end.Stop(history.Abort{})
 	})
 
 	co.awaitStop(ctx)
 
 	// This round takes the last sample of a phase that was cut short, while the generators stop.
-	running.Go(func() { co.collector.recordAfterRound(func(*accounting.Aggregator) {}) })
+	running.Go(func() { co.collector.RecordAfterRound(func(*accounting.Aggregator) {}) })
 	co.stopGenerators()
-	co.collector.awaitFinalReports()
+	co.collector.AwaitFinalReports()
 	close(clientsClosed)
 	running.Wait()
 }
@@ -174,17 +179,17 @@ func (co *coordinator) watchTarget(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 
-	watching.Go(func() { co.offsets.run(ctx) })
-	if co.sharing.seesGroups() {
+	watching.Go(func() { co.offsets.Run(ctx) })
+	if co.sharing.SeesGroups() {
 		for _, g := range co.groups {
-			watching.Go(func() { co.sharing.watchMembers(ctx, g) })
+			watching.Go(func() { co.sharing.WatchMembers(ctx, g) })
 		}
 	}
 	if co.backlogs != nil {
-		watching.Go(func() { co.backlogs.watchBacklogs(co.clock.Context()) })
+		watching.Go(func() { co.backlogs.WatchBacklogs(co.clock.Context()) })
 	}
 	if co.admin.routes != nil && len(co.plan.Producers) > 0 {
-		watching.Go(func() { co.newRouteWatcher().run(co.clock.Context()) })
+		watching.Go(func() { co.newRouteWatcher().Run(co.clock.Context()) })
 	}
 }
 
@@ -202,7 +207,7 @@ func (co *coordinator) announceMeasuring() {
 // returns when everything is sent.
 func (co *coordinator) awaitSent() {
 	if co.plan.Search != nil {
-		co.collector.stopOnPanic(co.newSteering().run)
+		co.collector.StopOnPanic(co.newSteering().Run)
 	}
 
 	// A command fails only if the load has stopped or a generator has died, and a dead generator stops the load.
@@ -211,24 +216,24 @@ func (co *coordinator) awaitSent() {
 		if !p.OpenEnded() {
 			continue
 		}
-		if err := co.generators.each(func(g *link) error { return g.AwaitQuota(ctx, i) }); err == nil {
+		if err := co.generators.Each(func(g *collect.Link) error { return g.AwaitQuota(ctx, i) }); err == nil {
 			co.endPhase(i)
 		}
 	}
 
-	_ = co.generators.each(func(g *link) error { return g.AwaitSent(ctx) })
+	_ = co.generators.Each(func(g *collect.Link) error { return g.AwaitSent(ctx) })
 	co.clock.AwaitLoadEnd()
 }
 
 // endPhase ends a phase now, here and in all generators.
 func (co *coordinator) endPhase(i int) {
 	end := generator.PhaseEnd{Phase: i, At: co.clock.Elapsed() + 1}
-	if co.generators.isRemote() {
-		end.At += phaseEndLead
+	if co.generators.IsRemote() {
+		end.At += drive.PhaseEndLead
 	}
 
 	co.clock.EndPhase(i, end.At)
-	_ = co.generators.each(func(g *link) error { return g.EndPhase(co.clock.Context(), end) }) // see awaitSent
+	_ = co.generators.Each(func(g *collect.Link) error { return g.EndPhase(co.clock.Context(), end) }) // see awaitSent
 }
 
 // endLoadOnRequest implements Config.EndLoad. It ends the phases in reverse order, so that no pacer enters a later phase.
@@ -250,14 +255,14 @@ func (co *coordinator) awaitStop(ctx context.Context) {
 	for !co.clock.IsStopped() {
 		select {
 		case <-ctx.Done():
-			co.end.abort(describeInterruption(ctx, co.clock.Elapsed()))
+			co.end.Abort(collect.DescribeInterruption(ctx, co.clock.Elapsed()))
 		case exit, ok := <-exits:
 			exits = nil
 			if ok {
 				co.abortOnNodeExit(exit)
 			}
-		case declined := <-co.collector.declined:
-			co.end.abort(co.groups.describeDeclined(declined))
+		case declined := <-co.collector.Declined:
+			co.end.Abort(co.groups.DescribeDeclined(declined))
 		case <-co.clock.Stopped():
 		}
 	}
@@ -266,7 +271,7 @@ func (co *coordinator) awaitStop(ctx context.Context) {
 // abortOnNodeExit ends the run because a node has died, and records the death like a fault.
 func (co *coordinator) abortOnNodeExit(exit profiles.Exit) {
 	at := exit.At.Sub(co.clock.Start)
-	co.live.markDown(exit.Node.Name)
+	co.live.MarkDown(exit.Node.Name)
 
 	co.nodeDeath = &results.Fault{
 		Action:   results.Died,
@@ -275,9 +280,9 @@ func (co *coordinator) abortOnNodeExit(exit profiles.Exit) {
 		Gap:      map[string]int64{},
 	}
 
-	co.end.abort(i18n.Coded("node.died",
+	co.end.Abort(i18n.Coded("node.died",
 		"%s died %s into the run (%s): its log is %s; the results up to then are kept",
-		exit.Node.Name, i18n.Tenths(at), exitCause(exit), exit.Node.Log))
+		exit.Node.Name, i18n.Tenths(at), collect.ExitCause(exit), exit.Node.Log))
 }
 
 // stopGenerators tells the generators to close their clients. The generators wait for outstanding sends until these time
@@ -285,10 +290,10 @@ func (co *coordinator) abortOnNodeExit(exit profiles.Exit) {
 // connections would hide why its sends fail.
 func (co *coordinator) stopGenerators() {
 	grace := co.layout.MaxSendTimeout() + generator.CloseTimeout
-	if co.end.isAborted() && co.end.cause().Threshold == nil {
+	if co.end.IsAborted() && co.end.Cause().Threshold == nil {
 		grace = generator.AbortGrace
 	}
 
 	// Stop fails only if the connection has ended, which the collector notices as well.
-	_ = co.generators.each(func(g *link) error { return g.Stop(context.Background(), grace) })
+	_ = co.generators.Each(func(g *collect.Link) error { return g.Stop(context.Background(), grace) })
 }

@@ -19,6 +19,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/rpc"
 )
@@ -64,7 +65,7 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 		})
 
 		f.conns = append(f.conns, far)
-		cfg.Generators = append(cfg.Generators, GeneratorConn{near, fmt.Sprint("pod-", i)})
+		cfg.Generators = append(cfg.Generators, collect.GeneratorConn{near, fmt.Sprint("pod-", i)})
 	}
 
 	return cfg
@@ -98,10 +99,10 @@ func idleCoordinator(t *testing.T, cfg Config) *coordinator {
 	l, err := cfg.complete()
 	must(t, err)
 	local := cfg.newGenerator(l)
-	co := newCoordinator(cfg, l, fleet{{Control: local}})
+	co := newCoordinator(cfg, l, collect.Fleet{{Control: local}})
 	t.Cleanup(func() {
 		co.clock.Stop()
-		co.collector.close() // first, as in a run: a closed generator makes no reports
+		co.collector.Close() // first, as in a run: a closed generator makes no reports
 		local.Close()
 	})
 	return co
@@ -418,7 +419,7 @@ func TestDistantGeneratorIsInTheTimeline(t *testing.T) {
 	sink := &memorySink{}
 	cfg := configOf(newTarget(), simplePlan(100, 10*time.Second))
 	cfg.Out = sink
-	slowFleet(1<<20, reportTimeout+20*ms).run(t, cfg, nil)
+	slowFleet(1<<20, collect.ReportTimeout+20*ms).run(t, cfg, nil)
 
 	var acked int64
 	for _, p := range sink.points[:10] {

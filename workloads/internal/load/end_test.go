@@ -14,6 +14,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/load/collect"
 )
 
 func TestDrain(t *testing.T) {
@@ -163,7 +164,7 @@ func TestEndsEarly(t *testing.T) {
 				tg.stall = func(at time.Time) time.Duration { return 0 }
 				ctx, cancel := context.WithCancelCause(context.Background())
 				go func() {
-					time.Sleep(startLead + 3*time.Second)
+					time.Sleep(collect.StartLead + 3*time.Second)
 					tg.mu.Lock()
 					tg.stall = func(time.Time) time.Duration { return time.Hour }
 					tg.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/collect"
 )
 
 func TestShowErrors(t *testing.T) {
@@ -58,7 +59,7 @@ func TestErrorsOfFailedSetupAreShown(t *testing.T) {
 		cfg.Driver = &failingTarget{fake, driver.ClientError{Op: driver.OpPull, Code: 16}, time.Second, time.Hour, t.Context()}
 		var lines []string
 		cfg.ShowErrors = func(m i18n.Message) { lines = append(lines, m.Text) }
-		ctx, cancel := context.WithTimeout(t.Context(), shortRound/2)
+		ctx, cancel := context.WithTimeout(t.Context(), collect.ShortRound/2)
 		defer cancel()
 
 		if _, err := Run(ctx, cfg); err == nil || sumShown(lines) != 1 {

@@ -17,6 +17,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/drive"
 )
 
 // readingAdmin is an admin client that can read the target's topics back.
@@ -191,8 +192,8 @@ type lastingFault struct{}
 
 func (lastingFault) Roles(context.Context) (*profiles.Roles, error) { return new(profiles.Roles), nil }
 
-func (lastingFault) Fault(_ context.Context, f faults.Fault) (Effect, error) {
-	return Effect{At: time.Now(), Over: func(ctx context.Context) error {
+func (lastingFault) Fault(_ context.Context, f faults.Fault) (drive.Effect, error) {
+	return drive.Effect{At: time.Now(), Over: func(ctx context.Context) error {
 		if driver.Sleep(ctx, f.For) {
 			return nil
 		}

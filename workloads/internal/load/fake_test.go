@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -463,5 +464,12 @@ func configOf(t *target, plan *workloads.Plan) Config {
 		Plan: plan, Driver: t, Admin: fakeAdmin{t: t}, Clock: plainClock{},
 		Scope: Scope{Policy: resources.Policy{RunID: "20260101T000000Z-simple-fake"}},
 		Log:   slog.New(slog.DiscardHandler),
+	}
+}
+
+func must(t testing.TB, err error) {
+	if err != nil {
+		t.Helper()
+		t.Fatal(err)
 	}
 }

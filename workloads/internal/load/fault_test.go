@@ -14,6 +14,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/drive"
 )
 
 // lateBackup is a pair of servers whose backup is in sync from a time on.
@@ -144,12 +145,12 @@ func (p *deletedPod) plant(m *driver.Message) anomaly {
 
 func (*deletedPod) Roles(context.Context) (*profiles.Roles, error) { return new(profiles.Roles), nil }
 
-func (p *deletedPod) Fault(context.Context, faults.Fault) (Effect, error) {
+func (p *deletedPod) Fault(context.Context, faults.Fault) (drive.Effect, error) {
 	p.t.mu.Lock()
 	defer p.t.mu.Unlock()
 	clear(p.stored[len(p.stored)-3:])
 	p.until = time.Now().Add(700 * time.Millisecond)
-	return Effect{At: time.Now(), Uncertainty: 80 * time.Millisecond, DeletedPod: true, Over: func(context.Context) error {
+	return drive.Effect{At: time.Now(), Uncertainty: 80 * time.Millisecond, DeletedPod: true, Over: func(context.Context) error {
 		time.Sleep(2 * time.Second)
 		return nil
 	}}, nil
@@ -230,8 +231,8 @@ type briefFailover struct {
 	members int
 }
 
-func (f *briefFailover) Fault(context.Context, faults.Fault) (Effect, error) {
-	return Effect{At: time.Now(), Over: func(context.Context) error {
+func (f *briefFailover) Fault(context.Context, faults.Fault) (drive.Effect, error) {
+	return drive.Effect{At: time.Now(), Over: func(context.Context) error {
 		time.Sleep(500 * time.Millisecond)
 
 		f.t.mu.Lock()

@@ -27,11 +27,11 @@ func TestFailureOfFinalLagQuery(t *testing.T) {
 			check := idleCoordinator(t, configOf(fake, parsePlan(t, test.workload))).newFinalLagCheck()
 			for _, lag := range test.earlierLags {
 				fake.lagging = lag
-				check.poller.pollGroups(t.Context())
+				check.Poller.PollGroups(t.Context())
 			}
 
 			fake.lagging = fails
-			if _, unreachable := check.run(); unreachable != test.wantUnreachable {
+			if _, unreachable := check.Run(); unreachable != test.wantUnreachable {
 				t.Errorf("unreachable is %v, want %v", unreachable, test.wantUnreachable)
 			}
 		})

@@ -132,21 +132,21 @@ func TestSlowMembersComeBack(t *testing.T) {
 		must(t, co.prepareGenerators(t.Context()))
 
 		g := co.groups[0]
-		err := g.startInitialMembers(context.Background())
+		err := g.StartInitialMembers(context.Background())
 		for range 3 {
 			slow := 0
-			for _, m := range g.members {
+			for _, m := range g.Members {
 				if m.Slowdown > 1 {
 					slow++
 				}
 			}
 
 			if err != nil || slow != want {
-				t.Errorf("%d of %d members are slow, want %d: %v", slow, g.size(), want, err)
+				t.Errorf("%d of %d members are slow, want %d: %v", slow, g.Size(), want, err)
 			}
 
-			_, left := g.removeOldest()
-			_, joined := g.startMember(context.Background())
+			_, left := g.RemoveOldest()
+			_, joined := g.StartMember(context.Background())
 			err = errors.Join(left, joined)
 		}
 	})
@@ -158,7 +158,7 @@ func TestLeavingAfterStopIsNoError(t *testing.T) {
 	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
 	must(t, co.setUp(t.Context()))
 	co.stopGenerators()
-	if m, err := co.groups[0].removeOldest(); m == nil || err != nil {
+	if m, err := co.groups[0].RemoveOldest(); m == nil || err != nil {
 		t.Errorf("%v, %v", m, err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/load/collect"
 )
 
 // The timeline has each event in the interval in which it happened, and the nodes when they have changed. It does
@@ -74,7 +75,7 @@ func TestLiveFault(t *testing.T) {
 	want := func(kinds string, nodes ...results.NodeState) {
 		t.Helper()
 
-		events, changed := l.take()
+		events, changed := l.Take()
 		got := ""
 		for _, ev := range events {
 			got += ev.Kind
@@ -85,14 +86,14 @@ func TestLiveFault(t *testing.T) {
 		}
 	}
 
-	l.setNodes([]results.NodeState{{Name: "a"}})
-	f := &liveFault{action: "freeze", node: "a"}
-	l.beginFault(f, "", 0)
+	l.SetNodes([]results.NodeState{{Name: "a"}})
+	f := &collect.LiveFault{Action: "freeze", Node: "a"}
+	l.BeginFault(f, "", 0)
 	want(results.LiveFault, results.NodeState{Name: "a", Fault: "freeze"})
 	want("")
-	l.undoFault(f, time.Second)
+	l.UndoFault(f, time.Second)
 	want(results.LiveUndone, results.NodeState{Name: "a"})
-	l.endFault(f)
+	l.EndFault(f)
 	co.abortOnNodeExit(profiles.Exit{Node: profiles.Node{Name: "a"}})
 	want("", results.NodeState{Name: "a", Up: new(false)})
 }

@@ -8,12 +8,11 @@
 // and of the drain. It computes no metric and has no clients. A local run has one generator in the same process, behind
 // the interface that remote generators have. All times are in the coordinator's clock.
 //
-// coordinator.run lists the stages of a run. The coordinator decides only their order: each job has a type of its own, which
-// parts.go builds from what the job needs. The jobs that need neither the generators nor the accounting are packages:
-// provision, readback and probe.
+// coordinator.run lists the stages of a run. The coordinator decides only their order, and leaves the jobs to the packages
+// setup, drive, observe and verify. parts.go builds each of their types from what it needs.
 //
 // The run touches only what resources.List returns. In a group that is not its own, it consumes only its own messages;
-// guard.go describes how.
+// drive/guard.go describes how.
 //
 // Concurrency: events, churn and faults run in goroutines of their own, and reach the accounting through the collector.
 // The summary is computed after all these goroutines have ended.
@@ -32,8 +31,11 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
+	"rmqbench/workloads/internal/load/drive"
 	"rmqbench/workloads/internal/load/generator"
 	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/load/observe"
 	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/rpc"
 )
@@ -48,10 +50,10 @@ type Config struct {
 
 	Scope
 	Target
-	Reporting
+	collect.Reporting
 
 	// Generators, if not empty, generate the load, and Run coordinates them. Driver then starts only the probe.
-	Generators []GeneratorConn
+	Generators []collect.GeneratorConn
 	// Shard is the part of the load that Serve generates. It is zero for Run.
 	Shard Shard
 
@@ -102,12 +104,12 @@ type Target struct {
 	Preflight driver.Preflight
 
 	Nodes  func() []profiles.Node // the current nodes, whose PIDs are monitored; may be nil
-	Faults FaultInjector          // nil: fault events fail
+	Faults drive.FaultInjector    // nil: fault events fail
 	Exits  <-chan profiles.Exit   // nodes that died; the first exit ends the run as incomplete
 	// NodeStates queries the state of the nodes, for the timeline. It may be nil.
 	NodeStates func(context.Context) []results.NodeState
 	// Sampler observes the nodes for the diagnosis. It may be nil.
-	Sampler EvidenceSource
+	Sampler observe.EvidenceSource
 }
 
 // Shard identifies one of Of generators; Index counts from 0.
@@ -146,11 +148,11 @@ func Measure(ctx context.Context, cfg Config) (*analysis.Measurement, error) {
 		return nil, err
 	}
 
-	generators := remoteFleet(cfg.Generators)
+	generators := collect.RemoteFleet(cfg.Generators)
 	if len(generators) == 0 {
 		local := cfg.newGenerator(l)
 		defer local.Close()
-		generators = fleet{{Control: local}}
+		generators = collect.Fleet{{Control: local}}
 	}
 
 	return newCoordinator(cfg, l, generators).run(ctx)
@@ -183,7 +185,7 @@ func (c *Config) complete() (*layout.Layout, error) {
 		c.Nodes = func() []profiles.Node { return nil }
 	}
 
-	c.Sampler = cmp.Or[EvidenceSource](c.Sampler, noSampler{})
+	c.Sampler = cmp.Or[observe.EvidenceSource](c.Sampler, observe.NoSampler{})
 	if c.Notice == nil {
 		c.Notice = func(i18n.Message) {}
 	}

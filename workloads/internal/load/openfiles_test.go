@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/setup"
 )
 
 // greedyTarget is reached through a driver that needs more connections than any process may have.
@@ -25,7 +26,7 @@ func TestLowFileLimitIsRefused(t *testing.T) {
 	cfg.Driver = greedyTarget{tg}
 
 	_, err := Run(t.Context(), cfg)
-	if !errors.Is(err, ErrFileLimit) || !strings.Contains(err.Error(), "ulimit -n") || len(tg.groups) > 0 {
+	if !errors.Is(err, setup.ErrFileLimit) || !strings.Contains(err.Error(), "ulimit -n") || len(tg.groups) > 0 {
 		t.Errorf("%v; %d groups were joined", err, len(tg.groups))
 	}
 }

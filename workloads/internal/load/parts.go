@@ -7,18 +7,23 @@ import (
 	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
+	"rmqbench/workloads/internal/load/drive"
 	"rmqbench/workloads/internal/load/generator"
 	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/load/observe"
 	"rmqbench/workloads/internal/load/probe"
 	"rmqbench/workloads/internal/load/provision"
 	"rmqbench/workloads/internal/load/readback"
+	"rmqbench/workloads/internal/load/setup"
+	"rmqbench/workloads/internal/load/verify"
 	"rmqbench/workloads/internal/resources"
 )
 
 // This file builds the parts of a coordinator, and gives each what it depends on. newCoordinator builds the parts that serve
 // several stages of a run. The others are built when their stage begins, because they depend on what earlier stages find.
 
-func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator {
+func newCoordinator(cfg Config, l *layout.Layout, generators collect.Fleet) *coordinator {
 	clk := clock.NewRun(cfg.Clock, cfg.Plan)
 	admin := newAdmin(cfg.Admin)
 	co := &coordinator{
@@ -30,30 +35,30 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 		admin:      admin,
 		protocol:   protocolOf(cfg.Driver),
 		generators: generators,
-		end:        &ending{clock: clk},
-		live:       new(liveLog),
+		end:        &collect.Ending{Clock: clk},
+		live:       new(collect.LiveLog),
 		setupBegan: clk.Now(),
 	}
 
-	co.samplers = &samplers{
-		lag:    newLagPoller(admin.lag, l),
-		slaves: newReplicaPoller(admin.replication, clk, replicaInterval(cfg.Plan, cfg.HasOtherUsers)),
-		nodes:  cfg.Nodes,
-		target: cfg.Sampler,
+	co.samplers = &observe.Samplers{
+		Lag:    observe.NewLagPoller(admin.lag, l),
+		Slaves: observe.NewReplicaPoller(admin.replication, clk, observe.ReplicaInterval(cfg.Plan, cfg.HasOtherUsers)),
+		Nodes:  cfg.Nodes,
+		Target: cfg.Sampler,
 	}
-	out := newOutput(cfg.Reporting, clk, co.end)
-	co.collector = newCollector(generators, clk, cfg.Log, co.end, co.samplers, co.live, out)
+	out := collect.NewOutput(cfg.Reporting, clk, co.end)
+	co.collector = collect.NewCollector(generators, clk, cfg.Log, co.end, co.samplers, co.live, out)
 	for i := range cfg.Plan.Consumers {
 		co.groups = append(co.groups, co.newConsumerGroup(i))
 	}
-	co.samplers.groups = co.groups
+	co.samplers.Groups = co.groups
 
 	co.provisioner = provision.New(admin.provisioner, co.protocol, l, cfg.Log)
-	co.events = newEventLog(clk, co.live, co.collector.recordEvent)
+	co.events = collect.NewEventLog(clk, co.live, co.collector.RecordEvent)
 	if cfg.NodeStates != nil {
-		co.samplers.nodeStates = co.newNodeWatcher()
+		co.samplers.NodeStates = co.newNodeWatcher()
 	}
-	co.deadLetters = newDeadLetterPoller(admin.deadLetters, l, clk, co.collector)
+	co.deadLetters = observe.NewDeadLetterPoller(admin.deadLetters, l, clk, co.collector)
 	co.topics = readback.New(readback.Config{
 		Layout:    l,
 		Log:       cfg.Log,
@@ -63,64 +68,64 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 		Routes:    admin.routes,
 	})
 
-	co.sharing = &sharingMonitor{client: admin.groups, layout: l, groups: co.groups, collector: co.collector, end: co.end}
+	co.sharing = &observe.SharingMonitor{Client: admin.groups, Layout: l, Groups: co.groups, Collector: co.collector, End: co.end}
 	for _, id := range cfg.EarlierRuns {
-		co.sharing.earlierRuns = append(co.sharing.earlierRuns, layout.Hash(id))
+		co.sharing.EarlierRuns = append(co.sharing.EarlierRuns, layout.Hash(id))
 	}
 
 	if cfg.Plan.ConsumesOnly() && admin.positions != nil {
-		co.backlogs = &backlogReader{layout: l, clock: clk, groups: co.groups, collector: co.collector}
+		co.backlogs = &observe.BacklogReader{Layout: l, Clock: clk, Groups: co.groups, Collector: co.collector}
 	}
 
-	co.offsets = &offsetWatcher{
-		reader:         admin.watcher,
-		layout:         l,
-		clock:          clk,
-		collector:      co.collector,
-		startsCaughtUp: cfg.StartCaughtUp,
+	co.offsets = &observe.OffsetWatcher{
+		Reader:         admin.watcher,
+		Layout:         l,
+		Clock:          clk,
+		Collector:      co.collector,
+		StartsCaughtUp: cfg.StartCaughtUp,
 	}
-	co.faultMonitor = newFaultMonitor(admin.prober, l, clk, cfg.Nodes, generators, co.live)
-	co.replicas = &replicaWaiter{
-		injector: cfg.Faults,
-		monitor:  co.faultMonitor,
-		canProbe: admin.prober != nil,
-		clock:    clk,
-		log:      cfg.Log,
+	co.faultMonitor = drive.NewFaultMonitor(admin.prober, l, clk, cfg.Nodes, generators, co.live)
+	co.replicas = &drive.ReplicaWaiter{
+		Injector: cfg.Faults,
+		Monitor:  co.faultMonitor,
+		CanProbe: admin.prober != nil,
+		Clock:    clk,
+		Log:      cfg.Log,
 	}
 
 	return co
 }
 
-func (co *coordinator) newConsumerGroup(index int) *consumerGroup {
+func (co *coordinator) newConsumerGroup(index int) *drive.ConsumerGroup {
 	spec := &co.plan.Consumers[index]
-	return &consumerGroup{
-		layout:     co.layout,
-		clock:      co.clock,
-		log:        co.log,
-		positions:  co.admin.positions,
-		rewinder:   co.admin.rewinder,
-		protocol:   co.protocol,
-		generators: co.generators,
-		collector:  co.collector,
-		index:      index,
-		spec:       spec,
-		topics:     co.layout.Topics[spec.Topic],
-		changing:   newLock(),
-		resource:   co.layout.Resources.Find(resources.ConsumerGroup, spec.Name),
+	return &drive.ConsumerGroup{
+		Layout:     co.layout,
+		Clock:      co.clock,
+		Log:        co.log,
+		Positions:  co.admin.positions,
+		Rewinder:   co.admin.rewinder,
+		Protocol:   co.protocol,
+		Generators: co.generators,
+		Collector:  co.collector,
+		Index:      index,
+		Spec:       spec,
+		Topics:     co.layout.Topics[spec.Topic],
+		Changing:   collect.NewLock(),
+		Resource:   co.layout.Resources.Find(resources.ConsumerGroup, spec.Name),
 	}
 }
 
-func (co *coordinator) newPreflight() *preflight {
+func (co *coordinator) newPreflight() *setup.Preflight {
 	connections, _ := co.cfg.Driver.(driver.ConnectionCounter)
-	return &preflight{
-		layout:      co.layout,
-		log:         co.log,
-		groups:      co.groups,
-		generators:  co.generators,
-		pinger:      co.admin.pinger,
-		clients:     co.cfg.Preflight,
-		brokers:     co.admin.brokers,
-		connections: connections,
+	return &setup.Preflight{
+		Layout:      co.layout,
+		Log:         co.log,
+		Groups:      co.groups,
+		Generators:  co.generators,
+		Pinger:      co.admin.pinger,
+		Clients:     co.cfg.Preflight,
+		Brokers:     co.admin.brokers,
+		Connections: connections,
 	}
 }
 
@@ -131,16 +136,16 @@ func (co *coordinator) newAccounting() *accounting.Aggregator {
 		Layout:           co.layout,
 		Timeline:         co.clock.Timeline,
 		Protocol:         co.protocol,
-		Errors:           &co.collector.errors,
-		ClockUncertainty: co.generators.clockUncertainty(),
-		Unknown:          unknownTiming(co.layout, co.cfg.HasOwnClock && !co.targetClock.known),
+		Errors:           &co.collector.Errors,
+		ClockUncertainty: co.generators.ClockUncertainty(),
+		Unknown:          setup.UnknownTiming(co.layout, co.cfg.HasOwnClock && !co.targetClock.Known),
 		OmitLogs:         co.cfg.Out == nil && co.cfg.Progress == nil,
-		IsShared:         func(group int) bool { return groups[group].sharing.shared.Load() },
+		IsShared:         func(group int) bool { return groups[group].Sharing.Shared.Load() },
 	}
 	cfg.Unknown.Backlog = co.plan.ConsumesOnly() && co.backlogs == nil
 
 	// No message counts as early if the run does not know when it is due.
-	cfg.EarlyTolerance = co.targetClock.tolerance + cfg.ClockUncertainty
+	cfg.EarlyTolerance = co.targetClock.Tolerance + cfg.ClockUncertainty
 	if cfg.Unknown.DelayLevels || cfg.Unknown.Clock {
 		cfg.EarlyTolerance = unknownDelay
 	}
@@ -150,7 +155,7 @@ func (co *coordinator) newAccounting() *accounting.Aggregator {
 	}
 
 	a := accounting.New(cfg)
-	co.offsets.track(a)
+	co.offsets.Track(a)
 	return a
 }
 
@@ -172,114 +177,114 @@ func (co *coordinator) describeSetup(subscribers []history.Subscriber) *history.
 	return setup
 }
 
-func (co *coordinator) newNodeWatcher() *nodeWatcher {
-	return &nodeWatcher{
-		query:     co.cfg.NodeStates,
-		isDrill:   co.plan.Drill,
-		clock:     co.clock,
-		collector: co.collector,
-		events:    co.events,
-		live:      co.live,
+func (co *coordinator) newNodeWatcher() *observe.NodeWatcher {
+	return &observe.NodeWatcher{
+		Query:     co.cfg.NodeStates,
+		IsDrill:   co.plan.Drill,
+		Clock:     co.clock,
+		Collector: co.collector,
+		Events:    co.events,
+		Live:      co.live,
 	}
 }
 
-// newScheduler returns the scheduler with the runners of its events. clientsClosed is as in rewindRunner.
-func (co *coordinator) newScheduler(clientsClosed <-chan struct{}) *scheduler {
-	lagPeaks := &lagPeakSampler{poller: co.samplers.lag, clock: co.clock, background: &co.events.running}
-	return &scheduler{
-		clock:      co.clock,
-		endLoad:    co.cfg.EndLoad,
-		generators: co.generators,
-		collector:  co.collector,
-		groups:     co.groups,
-		events:     co.events,
-		sampleLag:  lagPeaks.sampleAt,
-		rewinds: &rewindRunner{
-			clock:         co.clock,
-			log:           co.log,
-			collector:     co.collector,
-			events:        co.events,
-			sampleLag:     lagPeaks.sampleAt,
-			targetAhead:   co.targetClock.ahead,
-			clientsClosed: clientsClosed,
+// newScheduler returns the scheduler with the runners of its events. clientsClosed is as in RewindRunner.
+func (co *coordinator) newScheduler(clientsClosed <-chan struct{}) *drive.Scheduler {
+	lagPeaks := &observe.LagPeakSampler{Poller: co.samplers.Lag, Clock: co.clock, Background: &co.events.Running}
+	return &drive.Scheduler{
+		Clock:      co.clock,
+		EndLoad:    co.cfg.EndLoad,
+		Generators: co.generators,
+		Collector:  co.collector,
+		Groups:     co.groups,
+		Events:     co.events,
+		SampleLag:  lagPeaks.SampleAt,
+		Rewinds: &drive.RewindRunner{
+			Clock:         co.clock,
+			Log:           co.log,
+			Collector:     co.collector,
+			Events:        co.events,
+			SampleLag:     lagPeaks.SampleAt,
+			TargetAhead:   co.targetClock.Ahead,
+			ClientsClosed: clientsClosed,
 		},
-		faults: &faultRunner{
-			injector:  co.cfg.Faults,
-			monitor:   co.faultMonitor,
-			replicas:  co.replicas,
-			nodes:     co.cfg.Nodes,
-			hasRoutes: co.admin.routes != nil,
-			plan:      co.plan,
-			clock:     co.clock,
-			collector: co.collector,
-			groups:    co.groups,
-			events:    co.events,
-			live:      co.live,
-			faultLog:  &co.faults,
+		Faults: &drive.FaultRunner{
+			Injector:  co.cfg.Faults,
+			Monitor:   co.faultMonitor,
+			Replicas:  co.replicas,
+			Nodes:     co.cfg.Nodes,
+			HasRoutes: co.admin.routes != nil,
+			Plan:      co.plan,
+			Clock:     co.clock,
+			Collector: co.collector,
+			Groups:    co.groups,
+			Events:    co.events,
+			Live:      co.live,
+			FaultLog:  &co.faults,
 		},
 	}
 }
 
-func (co *coordinator) newSteering() *steering {
-	return &steering{plan: co.plan, clock: co.clock, generators: co.generators, collector: co.collector}
+func (co *coordinator) newSteering() *drive.Steering {
+	return &drive.Steering{Plan: co.plan, Clock: co.clock, Generators: co.generators, Collector: co.collector}
 }
 
 // newRouteWatcher returns a watcher of the first producer's topic.
-func (co *coordinator) newRouteWatcher() *routeWatcher {
-	return &routeWatcher{
-		reader:    co.admin.routes,
-		topic:     co.layout.Topics[co.plan.Producers[0].Topic].Names[0],
-		nodes:     co.cfg.Nodes,
-		clock:     co.clock,
-		log:       co.log,
-		collector: co.collector,
-		events:    co.events,
-		live:      co.live,
-		state:     &co.route,
+func (co *coordinator) newRouteWatcher() *observe.RouteWatcher {
+	return &observe.RouteWatcher{
+		Reader:    co.admin.routes,
+		Topic:     co.layout.Topics[co.plan.Producers[0].Topic].Names[0],
+		Nodes:     co.cfg.Nodes,
+		Clock:     co.clock,
+		Log:       co.log,
+		Collector: co.collector,
+		Events:    co.events,
+		Live:      co.live,
+		State:     &co.route,
 	}
 }
 
-func (co *coordinator) newDrain() *drain {
-	return &drain{
-		layout:       co.layout,
-		clock:        co.clock,
-		collector:    co.collector,
-		events:       co.events,
-		deadLetters:  co.deadLetters,
-		offsets:      co.offsets,
-		lossCheck:    co.newLossCheck(),
-		readsBacklog: co.backlogs != nil,
-		canReadBack:  co.topics.CanRead(),
+func (co *coordinator) newDrain() *verify.Drain {
+	return &verify.Drain{
+		Layout:       co.layout,
+		Clock:        co.clock,
+		Collector:    co.collector,
+		Events:       co.events,
+		DeadLetters:  co.deadLetters,
+		Offsets:      co.offsets,
+		LossCheck:    co.newLossCheck(),
+		ReadsBacklog: co.backlogs != nil,
+		CanReadBack:  co.topics.CanRead(),
 	}
 }
 
-func (co *coordinator) newLossCheck() *lossCheck {
-	return &lossCheck{
-		layout:     co.layout,
-		clock:      co.clock,
-		log:        co.log,
-		end:        co.end,
-		collector:  co.collector,
-		generators: co.generators,
-		groups:     co.groups,
-		topics:     co.topics,
-		faults:     &co.faults,
-		route:      &co.route,
-		limitsRate: co.cfg.HasOtherUsers,
+func (co *coordinator) newLossCheck() *verify.LossCheck {
+	return &verify.LossCheck{
+		Layout:     co.layout,
+		Clock:      co.clock,
+		Log:        co.log,
+		End:        co.end,
+		Collector:  co.collector,
+		Generators: co.generators,
+		Groups:     co.groups,
+		Topics:     co.topics,
+		Faults:     &co.faults,
+		Route:      &co.route,
+		LimitsRate: co.cfg.HasOtherUsers,
 	}
 }
 
-func (co *coordinator) newFinalLagCheck() *finalLagCheck {
-	return &finalLagCheck{
-		reader:    co.admin.lag,
-		poller:    co.samplers.lag,
-		layout:    co.layout,
-		clock:     co.clock,
-		log:       co.log,
-		end:       co.end,
-		collector: co.collector,
-		groups:    co.groups,
-		sharing:   co.sharing,
+func (co *coordinator) newFinalLagCheck() *verify.FinalLagCheck {
+	return &verify.FinalLagCheck{
+		Reader:    co.admin.lag,
+		Poller:    co.samplers.Lag,
+		Layout:    co.layout,
+		Clock:     co.clock,
+		Log:       co.log,
+		End:       co.end,
+		Collector: co.collector,
+		Groups:    co.groups,
+		Sharing:   co.sharing,
 	}
 }
 

@@ -12,7 +12,9 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/load/observe"
 )
 
 func TestReplication(t *testing.T) {
@@ -133,9 +135,9 @@ func TestLagOfManyGroups(t *testing.T) {
 		plan.Consumers = append(plan.Consumers, workloads.Consumer{Name: "audit", Topic: "orders"})
 		tg.hangingGroup = "billing"
 		tg.lagging = 7
-		l := newLagPoller(fakeAdmin{tg}, layout.New(layout.Config{Plan: plan}))
-		l.pollGroups(context.Background())
-		if d := cmp.Diff(map[string]int64{"billing": unknownLag, "audit": 7}, l.take()); d != "" {
+		l := observe.NewLagPoller(fakeAdmin{tg}, layout.New(layout.Config{Plan: plan}))
+		l.PollGroups(context.Background())
+		if d := cmp.Diff(map[string]int64{"billing": collect.UnknownLag, "audit": 7}, l.Take()); d != "" {
 			t.Errorf("lag (-want +got):\n%s", d)
 		}
 	})

@@ -40,15 +40,15 @@ func TestAbortSkipsReadBack(t *testing.T) {
 	t.Parallel()
 
 	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
-	co.end.abort(i18n.Message{Text: "interrupted"})
-	if _, err := co.newLossCheck().readTopics(t.Context()); !errors.Is(err, generator.ErrStopped) {
+	co.end.Abort(i18n.Message{Text: "interrupted"})
+	if _, err := co.newLossCheck().ReadTopics(t.Context()); !errors.Is(err, generator.ErrStopped) {
 		t.Errorf("error %v", err)
 	}
 
-	co.collector.ledger = ledger.New(co.layout.LedgerConfig())
-	co.faults.addFault(results.Fault{Action: "kill"}, nil)
-	co.newLossCheck().run(t.Context(), nil)
-	if co.faults.watched[0].MissingCount.IsKnown() {
+	co.collector.Ledger = ledger.New(co.layout.LedgerConfig())
+	co.faults.AddFault(results.Fault{Action: "kill"}, nil)
+	co.newLossCheck().Run(t.Context(), nil)
+	if co.faults.Watched[0].MissingCount.IsKnown() {
 		t.Error("no message is missing, although nobody has looked")
 	}
 }
@@ -71,7 +71,7 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		co.layout.Run = 1
 		l := ledger.New(co.layout.LedgerConfig())
 		j := ledger.NewJournal(co.layout.LedgerConfig())
-		co.collector.ledger = l
+		co.collector.Ledger = l
 
 		for seq := range int64(2) {
 			m := &driver.Message{Sequence: seq, Body: make([]byte, payload.IdentitySize)}
@@ -82,13 +82,13 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		}
 
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
-		co.faults.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
-		co.newLossCheck().run(t.Context(), nil)
+		co.faults.AddFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
+		co.newLossCheck().Run(t.Context(), nil)
 		got := l.Finish([]bool{true})
 		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
 			t.Errorf("queue from %d: %+v", minOffset, got)
 		}
-		if f := &co.faults.watched[0]; f.MissingCount != want || len(co.faults.notes) != int(c.missing) {
+		if f := &co.faults.Watched[0]; f.MissingCount != want || len(co.faults.Notes) != int(c.missing) {
 			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
 		}
 	}
@@ -118,7 +118,7 @@ func TestReadBackOfTransactions(t *testing.T) {
 		config.Producers[0].Transactional = true
 		l := ledger.New(config)
 		j := ledger.NewJournal(config)
-		co.collector.ledger = l
+		co.collector.Ledger = l
 
 		for seq, end := range c.ends {
 			m := &driver.Message{Sequence: int64(seq), Body: make([]byte, payload.IdentitySize), Transaction: end, Check: end}
@@ -131,10 +131,10 @@ func TestReadBackOfTransactions(t *testing.T) {
 		}
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
 
-		co.faults.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
-		must(t, co.newLossCheck().run(t.Context(), nil))
+		co.faults.AddFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
+		must(t, co.newLossCheck().Run(t.Context(), nil))
 
-		missing := co.faults.watched[0].MissingCount
+		missing := co.faults.Watched[0].MissingCount
 		if visible := l.Finish([]bool{true}).Visible; missing != c.missing || visible != c.visible {
 			t.Errorf("%s: %v missing and %d visible, want %v and %d", name, missing, visible, c.missing, c.visible)
 		}

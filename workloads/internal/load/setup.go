@@ -11,7 +11,10 @@ import (
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/load/accounting"
 	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
+	"rmqbench/workloads/internal/load/drive"
 	"rmqbench/workloads/internal/load/generator"
+	"rmqbench/workloads/internal/load/setup"
 	"rmqbench/workloads/internal/resources"
 )
 
@@ -23,24 +26,24 @@ const (
 // setUp brings the target and the generators to where the load can begin. Nothing is sent yet.
 func (co *coordinator) setUp(ctx context.Context) error {
 	checks := co.newPreflight()
-	clients := &clientStarter{layout: co.layout, groups: co.groups, generators: co.generators, collector: co.collector}
+	clients := &setup.ClientStarter{Layout: co.layout, Groups: co.groups, Generators: co.generators, Collector: co.collector}
 
-	return runSteps(ctx,
-		checks.awaitTarget,
-		checks.checkTopicsExist,
-		co.offsets.findGroups,
+	return setup.RunSteps(ctx,
+		checks.AwaitTarget,
+		checks.CheckTopicsExist,
+		co.offsets.FindGroups,
 		co.createTopics,
 		co.createGroups,
-		co.sharing.checkMembers,
-		checks.run,
+		co.sharing.CheckMembers,
+		checks.Run,
 		co.announceTopology,
 		co.confirmSending,
-		co.sharing.checkBacklogs,
+		co.sharing.CheckBacklogs,
 		co.setStartOffsets,
 		co.prepareFaults,
 		co.prepareGenerators,
-		clients.run,
-		co.offsets.beginReading,
+		clients.Run,
+		co.offsets.BeginReading,
 	)
 }
 
@@ -69,17 +72,17 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 	exits := co.cfg.Exits
 
 	// A message that was declined in the last step must still keep the load from starting.
-	for !clock.IsClosed(over) || len(co.collector.declined) > 0 {
+	for !clock.IsClosed(over) || len(co.collector.Declined) > 0 {
 		select {
 		case exit, ok := <-exits:
 			if ok {
-				return i18n.Errorf("%s died before the load began (%s): its log is %s", exit.Node.Name, exitCause(exit), exit.Node.Log)
+				return i18n.Errorf("%s died before the load began (%s): its log is %s", exit.Node.Name, collect.ExitCause(exit), exit.Node.Log)
 			}
 			exits = nil
-		case declined := <-co.collector.declined:
-			return i18n.Errorf("%w: %s", resources.ErrInUse, co.groups.describeDeclined(declined))
-		case <-time.After(setupPollInterval):
-			for _, clientErr := range accounting.ClientErrors(&co.collector.errors, co.protocol) {
+		case declined := <-co.collector.Declined:
+			return i18n.Errorf("%w: %s", resources.ErrInUse, co.groups.DescribeDeclined(declined))
+		case <-time.After(drive.SetupPollInterval):
+			for _, clientErr := range accounting.ClientErrors(&co.collector.Errors, co.protocol) {
 				if clientErr.Permanent && judge.Persists(&clientErr) {
 					return judge.DescribeFailure(&clientErr).Err()
 				}
@@ -105,7 +108,7 @@ func (co *coordinator) createTopics(ctx context.Context) error {
 // createGroups creates the run's own consumer groups.
 func (co *coordinator) createGroups(ctx context.Context) error {
 	for _, g := range co.groups {
-		if err := co.provisioner.CreateGroup(ctx, g.spec); err != nil {
+		if err := co.provisioner.CreateGroup(ctx, g.Spec); err != nil {
 			return err
 		}
 	}
@@ -115,8 +118,8 @@ func (co *coordinator) createGroups(ctx context.Context) error {
 
 // announceTopology shows the findings that follow from the routes alone. It never fails.
 func (co *coordinator) announceTopology(ctx context.Context) error {
-	for _, finding := range co.samplers.discoverTopology(ctx, co.layout) {
-		co.collector.showNotice(finding)
+	for _, finding := range co.samplers.DiscoverTopology(ctx, co.layout) {
+		co.collector.ShowNotice(finding)
 	}
 	return nil
 }
@@ -131,13 +134,13 @@ func (co *coordinator) confirmSending(ctx context.Context) error {
 	if err := co.cfg.Confirm(ctx); err != nil {
 		return err
 	}
-	return co.sharing.checkMembers(ctx) // check again, because the user may have taken a long time
+	return co.sharing.CheckMembers(ctx) // check again, because the user may have taken a long time
 }
 
 // setStartOffsets decides where the groups and the read-back begin.
 func (co *coordinator) setStartOffsets(ctx context.Context) error {
 	for _, g := range co.groups {
-		if err := g.skipToEnd(ctx, co.provisioner.HasCreatedGroup(g.spec)); err != nil {
+		if err := g.SkipToEnd(ctx, co.provisioner.HasCreatedGroup(g.Spec)); err != nil {
 			return err
 		}
 	}
@@ -156,30 +159,30 @@ func (co *coordinator) prepareFaults(ctx context.Context) error {
 	if err := co.provisioner.CreateTopic(ctx, co.layout.Resources.For(resources.FaultProbes), 1); err != nil {
 		return err
 	}
-	return co.replicas.awaitReplicas(ctx)
+	return co.replicas.AwaitReplicas(ctx)
 }
 
 // prepareGenerators gives the generators the coordinator's clock and what the coordinator has learned about the target,
 // and begins to collect their reports.
 func (co *coordinator) prepareGenerators(ctx context.Context) error {
-	co.targetClock = measureTargetClock(ctx, co.admin.clocks, co.log)
+	co.targetClock = setup.MeasureTargetClock(ctx, co.admin.clocks, co.log)
 	common := generator.Preparation{
 		SetupBegan:  co.setupBegan,
-		TimerSkew:   co.targetClock.skew,
-		Groups:      co.sharing.groupStates(),
-		EarlierRuns: co.sharing.earlierRuns,
+		TimerSkew:   co.targetClock.Skew,
+		Groups:      co.sharing.GroupStates(),
+		EarlierRuns: co.sharing.EarlierRuns,
 	}
 	if _, hasProcess := co.cfg.Driver.(driver.Subprocess); hasProcess {
-		co.collector.showNotice(i18n.Sprintf("Preparing the JVM of the clients …"))
+		co.collector.ShowNotice(i18n.Sprintf("Preparing the JVM of the clients …"))
 	}
-	if err := co.generators.prepare(ctx, co.clock, common); err != nil {
+	if err := co.generators.Prepare(ctx, co.clock, common); err != nil {
 		return err
 	}
 
 	aggregator := co.newAccounting()
-	co.collector.startRounds(aggregator, co.describeSetup(aggregator.Subscribers()))
+	co.collector.StartRounds(aggregator, co.describeSetup(aggregator.Subscribers()))
 	if co.backlogs != nil {
-		return co.backlogs.readBacklogs(ctx)
+		return co.backlogs.ReadBacklogs(ctx)
 	}
 	return nil
 }

@@ -16,6 +16,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/drive"
+	"rmqbench/workloads/internal/load/setup"
 )
 
 // lateFollowers is a group without controllers, as with DLedger, whose followers copy the topics
@@ -23,7 +25,7 @@ import (
 type lateFollowers struct {
 	fakeAdmin
 	driver.Prober
-	FaultInjector
+	drive.FaultInjector
 	copies map[string]time.Time
 }
 
@@ -143,7 +145,7 @@ func TestReachingTheTarget(t *testing.T) {
 		failure string
 	}{
 		{"registers late", 20, nil, 5 * time.Second, ""},
-		{"never registers", 1 << 20, nil, registerTimeout + time.Second,
+		{"never registers", 1 << 20, nil, setup.RegisterTimeout + time.Second,
 			"reaching the cluster: ping: the name server knows no master"},
 		{"is not there", 0, errors.New("connection refused"), time.Millisecond, "reaching the cluster: connection refused"},
 	} {
@@ -199,7 +201,7 @@ func TestSetupAwaitsReplicas(t *testing.T) {
 	}{
 		"both late":     {map[string]time.Duration{"a:2": 4 * time.Second, "a:3": 10 * time.Second}, 10 * time.Second, ""},
 		"one down":      {map[string]time.Duration{"a:3": 4 * time.Second}, 4 * time.Second, ""},
-		"one is broken": {map[string]time.Duration{"a:2": 0, "a:3": time.Hour}, topicSyncTimeout, "replica a:3 of broker-a"},
+		"one is broken": {map[string]time.Duration{"a:2": 0, "a:3": time.Hour}, drive.TopicSyncTimeout, "replica a:3 of broker-a"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

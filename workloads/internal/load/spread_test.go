@@ -18,6 +18,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/drive"
 )
 
 const (
@@ -50,12 +51,12 @@ func (*pollingCluster) Roles(context.Context) (*profiles.Roles, error) {
 	return new(profiles.Roles), nil
 }
 
-func (c *pollingCluster) Fault(context.Context, faults.Fault) (Effect, error) {
+func (c *pollingCluster) Fault(context.Context, faults.Fault) (drive.Effect, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	c.failedAt = time.Now()
-	return Effect{At: c.failedAt, Over: func(context.Context) error {
+	return drive.Effect{At: c.failedAt, Over: func(context.Context) error {
 		time.Sleep(2 * time.Second)
 		return nil
 	}}, nil

@@ -17,6 +17,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/observe"
 	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/language"
 )
@@ -174,7 +175,7 @@ func TestWatchErrors(t *testing.T) {
 		"topics: {orders: , refunds: }\nwatch: {app: {topic: refunds}}":   "topic shop%refunds: the topic does not exist",
 	} {
 		_, err := load.Run(t.Context(), app.config(t, workload))
-		if !strings.Contains(fmt.Sprint(err), want) || !(errors.Is(err, load.ErrCannotWatch) || errors.Is(err, driver.ErrNoTopic)) {
+		if !strings.Contains(fmt.Sprint(err), want) || !(errors.Is(err, observe.ErrCannotWatch) || errors.Is(err, driver.ErrNoTopic)) {
 			t.Errorf("got %v; want %s", err, want)
 		}
 	}
@@ -210,7 +211,7 @@ func TestWatchNeedsFirstReading(t *testing.T) {
 	cfg.Admin = &offsetFaker{Admin: app.admin, err: errors.New("broker-b is gone")}
 
 	_, err := load.Run(t.Context(), cfg)
-	if !errors.Is(err, load.ErrCannotWatch) || !strings.Contains(err.Error(), "broker-b is gone") || app.received.Load() > 0 {
+	if !errors.Is(err, observe.ErrCannotWatch) || !strings.Contains(err.Error(), "broker-b is gone") || app.received.Load() > 0 {
 		t.Errorf("%v, after %d messages", err, app.received.Load())
 	}
 }

@@ -27,7 +27,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/rpc"
 )
 
@@ -71,7 +71,7 @@ func (p *Profiler) StartNodes(measuring, abort context.Context) {
 }
 
 // StartGenerators is like StartNodes for this process and for the generators that it coordinates, if any.
-func (p *Profiler) StartGenerators(measuring, abort context.Context, generators []load.GeneratorConn) {
+func (p *Profiler) StartGenerators(measuring, abort context.Context, generators []collect.GeneratorConn) {
 	deadline := deliveryDeadline(measuring, abort)
 	for i, generator := range generators {
 		p.recorders.Go(func() { p.profileGenerator(measuring, deadline, fmt.Sprint("generator-", i), generator.Conn) })

@@ -54,7 +54,7 @@ type Config struct {
 	Log         *slog.Logger
 }
 
-// Sampler implements load.EvidenceSource. It is safe for concurrent use once Discover has returned.
+// Sampler implements observe.EvidenceSource. It is safe for concurrent use once Discover has returned.
 type Sampler struct {
 	cfg             Config
 	client, proxies *remoting.Client

@@ -12,14 +12,15 @@ import (
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/access"
 	"rmqbench/workloads/internal/inforce"
-	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/observe"
+	"rmqbench/workloads/internal/load/setup"
 	"rmqbench/workloads/internal/resources"
 )
 
 // IsSetupProblem reports whether an error that has prevented a run would prevent every other run too.
 func IsSetupProblem(err error) bool {
 	for _, cause := range []error{
-		resources.ErrInUse, load.ErrCannotWatch, load.ErrFileLimit, workloads.ErrUnknownBroker, wire.ErrCluster,
+		resources.ErrInUse, observe.ErrCannotWatch, setup.ErrFileLimit, workloads.ErrUnknownBroker, wire.ErrCluster,
 		inforce.ErrNotEffective, resources.ErrOtherCluster,
 	} {
 		if errors.Is(err, cause) {

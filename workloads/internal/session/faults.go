@@ -9,23 +9,23 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/workloads"
-	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/drive"
 )
 
-// faultInjector adapts a cluster to load.FaultInjector.
+// faultInjector adapts a cluster to drive.FaultInjector.
 type faultInjector struct {
 	profiles.Cluster
 	// mustRestore says that a node has to come back even if the run is interrupted, so that the run can delete its topics.
 	mustRestore bool
 }
 
-func (c faultInjector) Fault(ctx context.Context, fault faults.Fault) (load.Effect, error) {
+func (c faultInjector) Fault(ctx context.Context, fault faults.Fault) (drive.Effect, error) {
 	effect, err := c.Cluster.Fault(ctx, fault)
 	if err != nil {
-		return load.Effect{}, err
+		return drive.Effect{}, err
 	}
 
-	return load.Effect{
+	return drive.Effect{
 		At:          effect.At,
 		Uncertainty: effect.Uncertainty,
 		DeletedPod:  effect.DeletedPod,

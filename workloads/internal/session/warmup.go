@@ -13,6 +13,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/warmup"
 )
 
@@ -22,7 +23,7 @@ type Load struct {
 	Clients   *Clients
 	Scope     load.Scope
 	Target    load.Target
-	Reporting load.Reporting
+	Reporting collect.Reporting
 	IsWarmUp  bool
 }
 

@@ -11,7 +11,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/drive"
 )
 
 // admin is the model's admin client and fault injector.
@@ -304,7 +304,7 @@ func (a admin) Roles(context.Context) (*profiles.Roles, error) {
 	return roles, nil
 }
 
-func (a admin) Fault(_ context.Context, f faults.Fault) (load.Effect, error) {
+func (a admin) Fault(_ context.Context, f faults.Fault) (drive.Effect, error) {
 	defer a.lock()()
 	a.fail(string(f.Action), f.Target, f.For)
 	logged := &fault{span: span{now(), now() + f.For}}
@@ -316,7 +316,7 @@ func (a admin) Fault(_ context.Context, f faults.Fault) (load.Effect, error) {
 		a.log.unplanned = append(a.log.unplanned, sequel)
 	}
 
-	return load.Effect{At: time.Now(), Over: func(ctx context.Context) error {
+	return drive.Effect{At: time.Now(), Over: func(ctx context.Context) error {
 		select {
 		case <-time.After(logged.to - now()):
 		case <-ctx.Done():

@@ -21,6 +21,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/language"
@@ -121,7 +122,7 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 			<-stopped
 		})
 
-		cfg.Generators = append(cfg.Generators, load.GeneratorConn{Conn: near, Host: fmt.Sprint("host", i)})
+		cfg.Generators = append(cfg.Generators, collect.GeneratorConn{Conn: near, Host: fmt.Sprint("host", i)})
 	}
 
 	cfg.Faults = (admin{m})

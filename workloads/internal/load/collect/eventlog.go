@@ -1,0 +1,120 @@
+package collect
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
+	"rmqbench/workloads/internal/load/clock"
+)
+
+// EventLog runs the events of a run and records their results. It is safe for concurrent use.
+type EventLog struct {
+	clock  *clock.Run
+	live   *LiveLog
+	record func(history.Event)
+
+	Running sync.WaitGroup // the events, and what they have left to do in the background
+	Done    atomic.Bool    // all events of the plan are over
+
+	mu     sync.Mutex
+	events []results.Event // in the order of time
+}
+
+func NewEventLog(clk *clock.Run, live *LiveLog, record func(history.Event)) *EventLog {
+	return &EventLog{clock: clk, live: live, record: record}
+}
+
+// StartEvent runs do in the background and records its result.
+func (l *EventLog) StartEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
+	l.Running.Go(func() { l.RunEvent(at, ev, do) })
+}
+
+// RunEvent runs do and records its result.
+func (l *EventLog) RunEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
+	ev.AtMillis = at.Milliseconds()
+	l.RecordStep(ev, at, history.Never)
+	text, err := do()
+	l.RecordStep(ev, at, l.clock.Elapsed())
+
+	ev.TookMillis = max(0, l.clock.Elapsed()-at).Milliseconds() // a fault is prepared before it is due
+	if err != nil {
+		ev.Failed = true
+		text = i18n.MessageOf(err)
+	}
+
+	ev.Result = text
+	l.AddEvent(ev)
+
+	switch {
+	case ev.Failed && l.clock.IsStopped(): // the event was only interrupted by the end of the run
+	case ev.Failed, ev.What == "members": // churn is too frequent to announce, and a fault announces its own steps
+		l.AnnounceEvent(ev, text)
+	case ev.Rewind != nil:
+		l.AnnounceEvent(ev, describeReplay(ev.Rewind))
+	}
+}
+
+// RecordStep adds an event of a group to the history. A fault records itself, because only it knows its node.
+func (l *EventLog) RecordStep(ev results.Event, from, to time.Duration) {
+	if ev.Group != "" {
+		l.record(history.Event{Kind: history.GroupStep, Action: ev.What, Subject: ev.Group, NotBefore: from, From: from, To: to})
+	}
+}
+
+func (l *EventLog) AddEvent(ev results.Event) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.events = append(l.events, ev)
+	slices.SortStableFunc(l.events, func(a, b results.Event) int { return int(a.AtMillis - b.AtMillis) })
+}
+
+// AnnounceEvent reports what an event of the workload has done.
+func (l *EventLog) AnnounceEvent(ev results.Event, text i18n.Message) {
+	live := results.LiveEvent{
+		AtMillis: l.clock.Elapsed().Milliseconds(),
+		Kind:     results.LiveAction,
+		Action:   ev.What,
+		Subject:  ev.Group + ev.Target,
+	}
+
+	subject := i18n.Message{Text: ev.Group}
+	if ev.Target != "" {
+		subject = i18n.Term(ev.Target)
+	}
+
+	live.Message = i18n.Coded("live.action", "%s %s: %s", i18n.Term(ev.What), subject, text)
+	if ev.Failed {
+		live.Kind = results.LiveFailed
+		live.Message = i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
+	}
+
+	l.live.addEvent(live)
+}
+
+// Results returns the events for the record of the run. Call it once, when all events are over.
+func (l *EventLog) Results() []results.Event {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for i := range l.events {
+		ev := &l.events[i]
+		if ev.Rewind != nil && !ev.Failed {
+			ev.Result = ev.Result.And(describeReplay(ev.Rewind))
+		}
+	}
+
+	return append([]results.Event{}, l.events...)
+}
+
+func describeReplay(r *results.Rewind) i18n.Message {
+	if r.FirstMillis < 0 {
+		return i18n.Coded("rewind.replayed", "%d of %d messages were replayed", r.Replayed, r.Expected)
+	}
+	return i18n.Coded("rewind.replayedAfter", "%d of %d messages were replayed, the first after %s",
+		r.Replayed, r.Expected, time.Duration(r.FirstMillis)*time.Millisecond)
+}

@@ -1,0 +1,423 @@
+package drive
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
+	"rmqbench/workloads/internal/ledger"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
+	"rmqbench/workloads/internal/load/failover"
+	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/resources"
+)
+
+// FaultInjector injects the faults of a workload into the target's nodes.
+type FaultInjector interface {
+	// Roles returns the current roles of the nodes. With an error, it still returns the roles that are known.
+	Roles(ctx context.Context) (*profiles.Roles, error)
+	// Fault injects f into the node named f.Target, and returns once the fault has taken effect.
+	Fault(ctx context.Context, f faults.Fault) (Effect, error)
+}
+
+// Effect is a fault that has taken effect.
+type Effect struct {
+	At          time.Time
+	Uncertainty time.Duration // how long the injection took, starting at At
+	DeletedPod  bool          // the fault lasts until Kubernetes has replaced the pod, regardless of its duration
+	// Over blocks until the fault has ended and the node is back.
+	Over func(context.Context) error
+	// Damage, if not nil, returns what the fault has done to the node's files.
+	Damage func() []i18n.Message
+}
+
+// addNotes records what a fault damaged, and how the fault differed from what the workload asked for. lasted is the time
+// until Over returned.
+func (e *Effect) addNotes(f *results.Fault, lasted time.Duration) {
+	if e.Damage != nil {
+		f.AddNotes(e.Damage()...)
+	}
+
+	if e.Uncertainty > maxUnstatedUncertainty {
+		f.AddNotes(i18n.Coded("fault.uncertain",
+			"injecting the fault took %s, which the times of its steps include, but not its outages",
+			e.Uncertainty.Round(time.Millisecond)))
+	}
+
+	if !e.DeletedPod {
+		return
+	}
+	if f.Action == string(faults.Kill) {
+		f.AddNotes(i18n.Coded("fault.podKilled",
+			"the pod was deleted, which is no crash: Kubernetes sends SIGTERM, and SIGKILL 1 to 2 s later"))
+	}
+	if f.ForMillis > 0 {
+		f.AddNotes(i18n.Coded("fault.podReplaced", "Kubernetes replaces a deleted pod at once, so the fault lasted %s and not %s",
+			i18n.Tenths(lasted), time.Duration(f.ForMillis)*time.Millisecond))
+	}
+
+	f.ForMillis = lasted.Milliseconds()
+}
+
+const (
+	faultLead         = 500 * time.Millisecond // how long before a fault the cluster is watched
+	faultPollInterval = 50 * time.Millisecond
+	// quietPeriod is how long the probes go on after the last stall. It exceeds the default send timeout.
+	quietPeriod = 5 * time.Second
+	// maxUnstatedUncertainty is the longest injection time that gets no note. It is close to the uncertainty of the
+	// probes, which the steps of a fault state anyway.
+	maxUnstatedUncertainty = 10 * time.Millisecond
+)
+
+var (
+	errTooLate  = i18n.CodedErrorf("fault.tooLate", "the run ended before the fault was injected")
+	errLeftDown = i18n.CodedErrorf("fault.leftDown", "the fault lasted until the end of the run")
+)
+
+// FaultRunner injects the faults of the plan, and watches the recovery from each.
+type FaultRunner struct {
+	Injector  FaultInjector // nil: each fault fails
+	Monitor   *failover.Monitor
+	Replicas  *ReplicaWaiter
+	Nodes     collect.NodeList
+	HasRoutes bool // the admin client is a driver.RouteReader
+	Plan      *workloads.Plan
+	Clock     *clock.Run
+	Collector *collect.Collector
+	Groups    ConsumerGroups
+	Events    *collect.EventLog
+	Live      *collect.LiveLog
+	FaultLog  *FaultLog
+}
+
+// startFault chooses a node and injects the fault in the background. It is called faultLead before the fault is due.
+func (r *FaultRunner) startFault(ctx context.Context, at time.Duration, f *faults.Fault) {
+	ev := results.Event{What: string(f.Action), Target: f.Target}
+	r.Events.StartEvent(at, ev, func() (i18n.Message, error) { return r.runFault(ctx, at, f, ev) })
+}
+
+// runFault returns when the fault is over, with the result of its event.
+func (r *FaultRunner) runFault(ctx context.Context, at time.Duration, f *faults.Fault, ev results.Event) (i18n.Message, error) {
+	if r.Injector == nil {
+		return i18n.Message{}, i18n.CodedErrorf("fault.foreignTarget",
+			"the run did not start this cluster, so no fault was injected")
+	}
+
+	target, err := r.awaitTarget(ctx, f)
+	if err != nil {
+		return i18n.Message{}, err
+	}
+	remark := r.Replicas.awaitInSyncSlave(ctx, &target)
+
+	// Even a fault that these waits have delayed is watched for a while before it is injected.
+	err = r.injectFault(ctx, f, target, max(at, r.Clock.Elapsed()+faultLead/2))
+	if errors.Is(err, errLeftDown) {
+		return i18n.MessageOf(err), nil
+	}
+
+	// A node that does not start on its damaged data is a finding about the target. The run continues without the node.
+	if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
+		finding := i18n.Coded("fault.recoveryFailed", "a node did not recover from %v", err)
+		r.Events.AnnounceEvent(ev, i18n.Coded("live.staysDown", "a node did not start again"))
+		r.FaultLog.addDown(target.Name, finding)
+		return finding, nil
+	}
+
+	if faults.SelectsAll(f.Target) {
+		return i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.Target)).And(remark), err
+	}
+	return i18n.Coded("fault.recovered", "%s is back", target.Name).And(remark), err
+}
+
+// awaitTarget repeats chooseTarget for a fault of a role, because there may be no master at the moment.
+func (r *FaultRunner) awaitTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
+	target, err := r.chooseTarget(ctx, f)
+	if !f.ByRole() {
+		return target, err
+	}
+
+	deadline := r.Clock.Elapsed() + failoverReadyTimeout
+	for err != nil && r.Clock.Elapsed() < deadline && r.Clock.WaitUntil(r.Clock.Elapsed()+faultPollInterval) {
+		target, err = r.chooseTarget(ctx, f)
+	}
+	return target, err
+}
+
+// chooseTarget chooses the node for a fault. If several nodes have the requested role, the plan's seed decides.
+func (r *FaultRunner) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
+	ctx, cancel := context.WithTimeout(ctx, collect.QueryTimeout)
+	defer cancel()
+
+	roles, err := r.Injector.Roles(ctx)
+	if err != nil && f.ByRole() {
+		return failover.Target{}, i18n.CodedErrorf("fault.noTarget", "looking for %s: %w", i18n.Term(f.Target), err)
+	}
+
+	rng := rand.New(rand.NewPCG(r.Plan.Seed, uint64(r.Clock.Elapsed()/faultLead)))
+	return failover.ChooseTarget(f.Target, r.Nodes(), roles, rng)
+}
+
+// injectFault injects f at a time of the run and returns when the fault is over. The fault's effects are watched for
+// longer, in the background.
+func (r *FaultRunner) injectFault(ctx context.Context, f *faults.Fault, target failover.Target, at time.Duration) error {
+	watch := r.Monitor.Watch(ctx, target, r.Clock.Start.Add(at))
+	if !r.Clock.WaitUntil(at) {
+		watch.Stop()
+		return errTooLate
+	}
+
+	watchCtx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { r.expectRedeliveryOnFailover(watchCtx, watch) })
+	stopWatching := func() {
+		cancel()
+		watching.Wait()
+		watch.Stop()
+	}
+
+	// Consumers may receive again what they had not committed, so the ledger is told to expect redeliveries before and after
+	// the fault.
+	r.expectRedelivery(1)
+	if r.Plan.SkipFaultProbes { // nothing else shows a failover that is too short to stall the clients
+		r.expectRedelivery(maxFailoverRebalances)
+	}
+
+	resolved := *f
+	resolved.Target = target.Name
+	event := r.newEvent(resolved)
+	r.Collector.RecordEvent(event)
+	endFault := func() {
+		event.To = r.Clock.Elapsed()
+		r.Collector.ViewWithSends(func() {}) // the sends so far are those during the fault
+		r.Collector.RecordEvent(event)
+	}
+
+	effect, err := r.Injector.Fault(ctx, resolved)
+	if err != nil {
+		endFault()
+		stopWatching()
+		return err
+	}
+
+	injectedAt := effect.At.Sub(r.Clock.Start)
+	event.From = injectedAt
+	r.Collector.RecordEvent(event)
+	r.Collector.View((*accounting.Aggregator).CountFault)
+
+	live := &collect.LiveFault{Action: string(f.Action), Node: target.Name}
+	r.Live.BeginFault(live, target.Role, injectedAt)
+
+	err = effect.Over(ctx)
+	if err == nil {
+		r.Live.UndoFault(live, r.Clock.Elapsed())
+	}
+
+	lasted := r.Clock.Since(effect.At)
+	outlastsRun := err != nil && r.Clock.IsStopped() && lasted < f.For
+	if outlastsRun {
+		r.FaultLog.addLeftDown(r.Nodes.BrokersStoppedBy(target))
+		err = errLeftDown
+	} else {
+		endFault()
+	}
+	r.expectRedelivery(1)
+
+	r.Events.Running.Go(func() {
+		r.awaitRecovery(watch)
+		stopWatching()
+		r.Live.EndFault(live)
+
+		result := newFaultResult(f, target, injectedAt)
+		effect.addNotes(&result, lasted)
+		if err != nil {
+			result.AddNotes(i18n.MessageOf(err))
+		}
+		watch.AddProbeResults(&result, effect.At)
+
+		// The snapshot must have every message that was acknowledged up to now; see LossCheck.recordMissing.
+		r.Collector.AwaitJournals()
+		r.FaultLog.AddFault(result, r.Collector.Ledger.SnapshotAcked())
+	})
+	return err
+}
+
+// newEvent returns the event of a fault that is about to be injected into a named node.
+func (r *FaultRunner) newEvent(f faults.Fault) history.Event {
+	event := history.Event{Kind: history.Fault, Action: string(f.Action), Subject: f.Target, Broker: r.affectedBroker(f.Target)}
+	event.IsOffPath = slices.ContainsFunc(r.Nodes(), func(n profiles.Node) bool { return n.Name == f.Target && collect.IsOffPath(n.Role) })
+
+	// The sends so far get an interval of their own, so that the fault excuses none of their errors.
+	r.Collector.ViewWithSends(func() {})
+	event.NotBefore = r.Clock.Elapsed()
+	event.From = event.NotBefore
+	event.To = history.Never
+	return event
+}
+
+func newFaultResult(f *faults.Fault, target failover.Target, injectedAt time.Duration) results.Fault {
+	return results.Fault{
+		Action:    string(f.Action),
+		Target:    f.Target,
+		AtMillis:  injectedAt.Milliseconds(),
+		Gap:       map[string]int64{},
+		Node:      target.Name,
+		Broker:    target.Broker,
+		Role:      target.Role,
+		ForMillis: f.For.Milliseconds(),
+		Ready:     target.InSyncSlaves,
+	}
+}
+
+// affectedBroker returns the broker on which a fault of a node can cause errors, or "" for any. Without
+// routes, only the results of the sends show that the clients know the broker by the name that it has in the profile.
+func (r *FaultRunner) affectedBroker(node string) string {
+	names := r.Nodes.BrokersOf(node)
+	if len(names) == 1 && (r.HasRoutes || r.Collector.HasSendsTo(names[0])) {
+		return names[0]
+	}
+	return ""
+}
+
+// maxFailoverRebalances bounds the rebalances that one failover excuses in a group.
+const maxFailoverRebalances = ledger.MaxEvents / 4
+
+// expectRedelivery tells the ledger to expect rebalances in every group: one rebalance for each member, but at most limit.
+func (r *FaultRunner) expectRedelivery(limit int) {
+	r.Collector.RecordAfterRound(func(a *accounting.Aggregator) {
+		for _, g := range r.Groups {
+			a.ExpectRedelivery(g.Index, min(max(1, g.Size()), limit))
+		}
+	})
+}
+
+// expectRedeliveryOnFailover tells the ledger to expect redeliveries whenever consumers find a new master, or find the
+// old master again after an outage. That master may lack some commits and does not know the members yet, so queues are
+// rebalanced until every member has registered.
+func (r *FaultRunner) expectRedeliveryOnFailover(ctx context.Context, watch *failover.Watch) {
+	tick := time.NewTicker(faultPollInterval)
+	defer tick.Stop()
+
+	var wasStalled, wasPublished bool
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+
+		isStalled := r.areClientsStalled(watch)
+		isPublished := watch.MasterPublished()
+		hasResumed := wasStalled && !isStalled
+		hasNewRoute := isPublished && !wasPublished
+		if hasResumed || hasNewRoute {
+			r.expectRedelivery(maxFailoverRebalances)
+		}
+
+		wasStalled = isStalled
+		wasPublished = isPublished
+	}
+}
+
+// awaitRecovery returns when no client has been stalled for quietPeriod, when the next fault is due,
+// or when the run is over.
+func (r *FaultRunner) awaitRecovery(watch *failover.Watch) {
+	quietSince := r.Clock.Elapsed()
+	for r.Clock.Elapsed()-quietSince < quietPeriod {
+		if watch.Superseded() || !r.Clock.WaitUntil(r.Clock.Elapsed()+faultPollInterval) {
+			return
+		}
+		if r.areClientsStalled(watch) {
+			quietSince = r.Clock.Elapsed()
+		}
+	}
+}
+
+// areClientsStalled reports whether the workload's clients or the probes of a fault are not being served.
+func (r *FaultRunner) areClientsStalled(watch *failover.Watch) (stalled bool) {
+	r.Collector.View(func(*accounting.Aggregator) { stalled = r.Collector.History.HasOngoingOutage() })
+	return stalled || watch.ProbesStalled()
+}
+
+// NewFaultMonitor returns the monitor of a run. prober may be nil.
+func NewFaultMonitor(
+	prober driver.Prober, l *layout.Layout, clk *clock.Run, nodes collect.NodeList, generators collect.Fleet, live *collect.LiveLog,
+) *failover.Monitor {
+	var topics []string
+	for _, t := range l.Plan.Topics {
+		topics = append(topics, l.Topics[t.Name].Names[max(1, t.Count)-1]) // the last of a count is created last
+	}
+
+	needsMaster := func(c workloads.Consumer) bool { return l.Pops(&c) || (c.Mode == workloads.Orderly && !c.Broadcast) }
+
+	return failover.NewMonitor(failover.Config{
+		Now:                 clk.Now,
+		Nodes:               nodes,
+		Prober:              prober,
+		ProbeTopic:          l.Resources.For(resources.FaultProbes).Name,
+		SkipProbes:          l.Plan.SkipFaultProbes,
+		Topics:              topics,
+		ConsumersNeedMaster: slices.ContainsFunc(l.Plan.Consumers, needsMaster),
+		OnLeader:            func(address string) { live.AddLeader(nodes.NameOf(address), clk.Elapsed()) },
+		TrackLocations: func(on bool) {
+			// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
+			_ = generators.Each(func(g *collect.Link) error { return g.TrackLocations(context.Background(), on) })
+		},
+	})
+}
+
+// FaultLog has the results of the faults. Its add methods are safe for concurrent use. Its fields may be used without the
+// lock once all events are over.
+type FaultLog struct {
+	mu             sync.Mutex
+	Watched        []WatchedFault // in the order in which they ended
+	Notes          []i18n.Message // findings about the target, for the verdict; the measurement stays valid
+	Down, LeftDown []string       // as in history.EndState
+}
+
+// WatchedFault is the result of a fault whose observation has ended.
+type WatchedFault struct {
+	results.Fault
+	Acked []ledger.SequenceSet // messages that were acknowledged when the observation ended, by producer
+}
+
+func (l *FaultLog) AddFault(f results.Fault, acked []ledger.SequenceSet) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.Watched = append(l.Watched, WatchedFault{f, acked})
+}
+
+func (l *FaultLog) addDown(node string, finding i18n.Message) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.Notes = append(l.Notes, finding)
+	l.Down = append(l.Down, node)
+}
+
+func (l *FaultLog) addLeftDown(brokers []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.LeftDown = append(l.LeftDown, brokers...)
+}
+
+// Results returns the faults in the order of their injection.
+func (l *FaultLog) Results() []results.Fault {
+	all := make([]results.Fault, len(l.Watched))
+	for i := range l.Watched {
+		all[i] = l.Watched[i].Fault
+	}
+
+	slices.SortStableFunc(all, func(a, b results.Fault) int { return int(a.AtMillis - b.AtMillis) })
+	return all
+}

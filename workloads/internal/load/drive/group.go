@@ -1,0 +1,407 @@
+package drive
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/analysis/judge"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
+	"rmqbench/workloads/internal/load/generator"
+	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/resources"
+)
+
+const (
+	// MaxChecks bounds how many checks before the load run concurrently.
+	MaxChecks = 16
+	// SetupPollInterval is the pause between two looks at something that the set-up waits for.
+	SetupPollInterval = 100 * time.Millisecond
+)
+
+// ConsumerGroups has the consumer groups of a run, in the order of the plan.
+type ConsumerGroups []*ConsumerGroup
+
+func (groups ConsumerGroups) byName(name string) *ConsumerGroup {
+	i := slices.IndexFunc(groups, func(g *ConsumerGroup) bool { return g.Spec.Name == name })
+	return groups[i] // the plan was checked
+}
+
+// Each calls f concurrently for the groups, and returns the first error.
+func (groups ConsumerGroups) Each(f func(*ConsumerGroup) error) error {
+	var all errgroup.Group
+	all.SetLimit(MaxChecks)
+	for _, g := range groups {
+		all.Go(func() error { return f(g) })
+	}
+	return all.Wait()
+}
+
+// StartMembers starts the initial members of all groups, and waits until they own their queues.
+func (groups ConsumerGroups) StartMembers(ctx context.Context) error {
+	starts, startCtx := errgroup.WithContext(ctx)
+	if len(groups) > 0 && !groups[0].Layout.SpreadsClients() { // otherwise the groups share one interval
+		starts.SetLimit(1)
+	}
+
+	for _, g := range groups {
+		starts.Go(func() error { return g.StartInitialMembers(startCtx) })
+	}
+	if err := starts.Wait(); err != nil {
+		return err
+	}
+
+	// The waiting comes after all starts, so that the groups rebalance at the same time.
+	for _, g := range groups {
+		if err := g.awaitReady(ctx, g.Members); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// GroupSharing is what a client-only run knows about the other users of a group.
+type GroupSharing struct {
+	Backlog int64       // messages that the first members will get before the run's messages
+	Others  []string    // the other members, as of the last listing
+	Shared  atomic.Bool // the group had other members at some time
+	Lists   int         // how often the members were listed while the run had members in the group
+	OwnSeen bool        // at least one of these listings contained a member of the run
+}
+
+// ConsumerGroup decides which members a consumer group has, and in which generators they run.
+type ConsumerGroup struct {
+	Layout     *layout.Layout
+	Clock      *clock.Run
+	Log        *slog.Logger
+	Positions  driver.PositionReader // may be nil
+	Rewinder   driver.Rewinder       // may be nil
+	Protocol   driver.Explainer
+	Generators collect.Fleet
+	Collector  *collect.Collector
+
+	Index    int // in the plan
+	Spec     *workloads.Consumer
+	Resource resources.Resource
+	Topics   *layout.TopicSet
+	Sharing  GroupSharing
+	replay   *replay // the rewind being followed, or nil; guarded by the collector's lock
+
+	Changing collect.Lock // serializes membership changes and rewinds
+	want     int          // number of members that the group should have
+
+	mu      sync.Mutex
+	Members []*member // the oldest first
+	started int       // members ever started
+	slow    int       // number of slow members
+}
+
+// member is a consumer that runs in a generator.
+type member struct {
+	generator.Member
+	name string
+	host *collect.Link
+}
+
+func (g *ConsumerGroup) Name() string { return g.Resource.Name }
+
+// Config returns the part of the configuration that all members share.
+func (g *ConsumerGroup) Config() driver.ConsumerConfig {
+	return g.Layout.ConsumerConfig(g.Spec, g.IsGuarded())
+}
+
+func (g *ConsumerGroup) Size() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.Members)
+}
+
+// SkipToEnd resets a group that begins at the end of its topic. The client's own setting is not enough, because the
+// effect of that setting depends on the age of the topic. isNew says that the run has created the group.
+func (g *ConsumerGroup) SkipToEnd(ctx context.Context, isNew bool) error {
+	if g.Rewinder == nil {
+		return nil // rely on ConsumerConfig.FromLast
+	}
+
+	// A proxy starts a new group at the end offset at the time of the group's first pop, which would skip what was
+	// sent before members joined.
+	popsLate := isNew && g.Layout.AlwaysPops && g.Layout.MembersAtStart(g.Spec) == 0
+	needsReset := g.Spec.FromLast || popsLate
+	if !needsReset || g.Spec.Broadcast {
+		return nil
+	}
+
+	if _, err := g.resetOffsets(ctx, driver.Place{Offset: -1}, false); err != nil {
+		return i18n.Errorf("setting consumer group %s to the end of its topic: %w", g.Spec.Name, err)
+	}
+	return nil
+}
+
+// StartInitialMembers starts the initial members concurrently, each after its layout.Layout.StartOffset. They know of each
+// other, because an orderly member that took its queues before the others came could hold all locks for a minute.
+func (g *ConsumerGroup) StartInitialMembers(ctx context.Context) error {
+	g.want = g.Layout.MembersAtStart(g.Spec)
+	began := time.Now()
+
+	starts, ctx := errgroup.WithContext(ctx)
+	for i := range g.want {
+		offset := g.Layout.StartOffset(i, g.want)
+		m := g.newMember()
+		m.Together = g.want
+		m.OthersWithin = g.Layout.StartOffset(g.want-1, g.want) - offset
+
+		starts.Go(func() error {
+			if err := clock.AwaitOffset(ctx, began, offset); err != nil {
+				return err
+			}
+			return g.joinMember(ctx, m)
+		})
+	}
+	return starts.Wait()
+}
+
+// setMembers resizes the group to n members, waits until the new members own their queues, and describes the change.
+func (g *ConsumerGroup) setMembers(ctx context.Context, n int) (i18n.Message, error) {
+	text, joined, err := g.resizeTo(ctx, n)
+	return g.awaitJoined(ctx, text, joined, err)
+}
+
+// awaitJoined completes a membership change by waiting until the new members own their queues. text and err are the
+// result of the change so far. If the run ends first, awaitJoined returns no error.
+func (g *ConsumerGroup) awaitJoined(ctx context.Context, text i18n.Message, joined []*member, err error) (i18n.Message, error) {
+	if err == nil {
+		err = g.awaitReady(ctx, joined)
+	}
+	g.Collector.View(func(a *accounting.Aggregator) { a.EndStart(g.Index) })
+
+	if err != nil && g.Clock.IsStopped() {
+		return text.And(i18n.Coded("members.unassigned", "the run ended before the new members had queues")), nil
+	}
+	return text, err
+}
+
+// resizeTo starts or closes members. It returns the new members without waiting for their queues, because client-go
+// may take a minute to reassign a queue and the next change must not be late.
+func (g *ConsumerGroup) resizeTo(ctx context.Context, n int) (text i18n.Message, joined []*member, err error) {
+	g.Changing.Lock()
+	defer g.Changing.Unlock()
+
+	before := g.Size()
+	if n >= before {
+		g.announceSize(n)
+	}
+
+	g.want = n
+	var uncommitted i18n.Message
+	for g.Size() > n {
+		g.announceSize(g.Size() - 1) // the other members keep consuming until they are closed
+
+		g.mu.Lock()
+		newest := g.Members[len(g.Members)-1]
+		g.mu.Unlock()
+
+		leaveErr := g.closeMember(newest)
+		uncommitted = uncommitted.And(g.describeCommitFailure(newest, leaveErr))
+	}
+
+	for range n - g.Size() {
+		m, err := g.startMemberWithRetry(ctx)
+		if err != nil {
+			return i18n.Coded("members.resized", "%d members now, %d before", g.Size(), before), nil, err
+		}
+		joined = append(joined, m)
+	}
+
+	return i18n.Coded("members.resized", "%d members now, %d before", g.Size(), before).And(uncommitted), joined, nil
+}
+
+// announceSize tells the accounting that members are about to join or leave.
+func (g *ConsumerGroup) announceSize(n int) {
+	g.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Resize(g.Index, n) })
+}
+
+func (g *ConsumerGroup) describeCommitFailure(m *member, err error) i18n.Message {
+	if err == nil {
+		return i18n.Message{}
+	}
+	g.Log.Warn("a member left without committing", "member", m.name, "error", err)
+	return i18n.Coded("member.uncommitted", "%s could not commit its offsets", m.name)
+}
+
+var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the member had joined")
+
+// StartMember starts one more member, without waiting until it owns queues.
+func (g *ConsumerGroup) StartMember(ctx context.Context) (*member, error) {
+	m := g.newMember()
+	if err := g.joinMember(ctx, m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// joinMember starts a member in its generator, and adds it to the group.
+func (g *ConsumerGroup) joinMember(ctx context.Context, m *member) error {
+	if err := m.host.AnnotateError(m.host.Join(ctx, m.Member)); err != nil {
+		g.forgetMember(m)
+		if g.Clock.IsStopped() {
+			err = errRunEnded
+		}
+		return i18n.Errorf("starting consumer %s: %w", m.name, err)
+	}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.Members = append(g.Members, m)
+	slices.SortFunc(g.Members, func(a, b *member) int { return a.Number - b.Number })
+	return nil
+}
+
+// startMemberWithRetry retries StartMember until the run ends, because a broker may be down during the load.
+func (g *ConsumerGroup) startMemberWithRetry(ctx context.Context) (*member, error) {
+	m, err := g.StartMember(ctx)
+	for err != nil && g.Clock.WaitUntil(g.Clock.Elapsed()+time.Second) {
+		m, err = g.StartMember(ctx)
+	}
+	return m, err
+}
+
+// newMember describes the next member. The members of all groups are spread round-robin over the generators, and the
+// replacement of a slow member is slow too.
+func (g *ConsumerGroup) newMember() *member {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	position := g.started
+	for _, earlier := range g.Layout.Plan.Consumers[:g.Index] {
+		position += earlier.Members
+	}
+
+	m := &member{name: g.Layout.MemberName(g.Spec, g.started), host: g.Generators[position%len(g.Generators)]}
+	m.Group = g.Index
+	m.Number = g.started
+	m.Slowdown = 1
+	g.started++
+
+	if g.slow < g.Spec.Slow.Members {
+		g.slow++
+		m.Slowdown = g.Spec.Slow.Factor
+	}
+
+	return m
+}
+
+func (g *ConsumerGroup) forgetMember(m *member) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.Members = slices.DeleteFunc(g.Members, func(o *member) bool { return o == m })
+	if m.Slowdown > 1 {
+		g.slow--
+	}
+}
+
+// closeMember closes a member, which commits its offsets. A generator that has stopped closes its members itself.
+func (g *ConsumerGroup) closeMember(m *member) error {
+	g.forgetMember(m)
+
+	if err := m.host.Leave(context.Background(), m.MemberID); !errors.Is(err, generator.ErrStopped) {
+		return m.host.AnnotateError(err)
+	}
+	return nil
+}
+
+// awaitReady waits until members own their queues. The returned error includes the errors that clients had during
+// the wait.
+func (g *ConsumerGroup) awaitReady(ctx context.Context, members []*member) error {
+	began := g.Clock.Now()
+	err := g.Generators.Each(func(host *collect.Link) error {
+		var own []generator.MemberID
+		for _, m := range members {
+			if m.host == host {
+				own = append(own, m.MemberID)
+			}
+		}
+
+		if len(own) == 0 {
+			return nil
+		}
+		return host.AwaitReady(ctx, own)
+	})
+	if err != nil && ctx.Err() == nil {
+		for _, clientErr := range accounting.ClientErrors(&g.Collector.Errors, g.Protocol) {
+			if clientErr.Until.After(began) {
+				err = i18n.Errorf("%w; %s", err, judge.DescribeErrors(&clientErr))
+			}
+		}
+	}
+
+	return err
+}
+
+// replaceMember calls replaceOldest, and then waits until the new member owns its queues.
+func (g *ConsumerGroup) replaceMember(ctx context.Context, away time.Duration) (i18n.Message, error) {
+	text, joined, err := g.replaceOldest(ctx, away)
+	return g.awaitJoined(ctx, text, joined, err)
+}
+
+// replaceOldest closes the oldest member and starts another after the time away. joined is nil if the group was
+// resized meanwhile and needs no replacement.
+func (g *ConsumerGroup) replaceOldest(
+	ctx context.Context, away time.Duration,
+) (text i18n.Message, joined []*member, err error) {
+	m, leaveErr := g.RemoveOldest()
+	if m == nil {
+		return i18n.Coded("churn.empty", "there was no member to leave"), nil, nil
+	}
+	if !g.Clock.WaitUntil(g.Clock.Elapsed() + away) {
+		return i18n.Coded("churn.runEnded", "%s left; the run ended before another member joined", m.name), nil, nil
+	}
+
+	g.Changing.Lock()
+	defer g.Changing.Unlock()
+
+	if g.Size() >= g.want {
+		return i18n.Coded("churn.resized", "%s left; no replacement was needed, because the group was resized", m.name), nil, nil
+	}
+
+	g.announceSize(g.Size() + 1)
+	replacement, err := g.startMemberWithRetry(ctx)
+	if err != nil {
+		return i18n.Coded("churn.left", "%s left", m.name), nil, err
+	}
+
+	return i18n.Coded("churn.replaced", "%s left, and %s joined %s later", m.name, replacement.name, away).
+		And(g.describeCommitFailure(m, leaveErr)), []*member{replacement}, nil
+}
+
+// RemoveOldest closes and returns the oldest member, or nil if the group is empty. After an error the member is
+// removed too, but may not have committed.
+func (g *ConsumerGroup) RemoveOldest() (m *member, err error) {
+	g.Changing.Lock()
+	defer g.Changing.Unlock()
+
+	g.mu.Lock()
+	if len(g.Members) > 0 {
+		m = g.Members[0]
+	}
+	g.mu.Unlock()
+
+	if m == nil {
+		return nil, nil
+	}
+
+	g.announceSize(g.Size() - 1)
+	return m, g.closeMember(m)
+}

@@ -1,0 +1,97 @@
+package observe
+
+import (
+	"context"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
+)
+
+// The nodes are polled often only while faults are expected, because each poll connects to several nodes.
+const (
+	nodePollInterval = 500 * time.Millisecond
+	nodeIdleInterval = 5 * time.Second
+)
+
+// NodeWatcher keeps the state of the nodes current, and records when a node goes down and returns.
+type NodeWatcher struct {
+	Query     func(context.Context) []results.NodeState
+	IsDrill   bool
+	Clock     *clock.Run
+	Collector *collect.Collector
+	Events    *collect.EventLog
+	Live      *collect.LiveLog
+
+	lastUp map[string]upState // a node that was down from the start is absent
+	down   map[string]history.Event
+}
+
+// upState says when a node was last up, and which broker it then belonged to.
+type upState struct {
+	at     time.Duration
+	broker string
+}
+
+// run polls until ctx ends. Nothing waits for a slow poll.
+func (w *NodeWatcher) run(ctx context.Context) {
+	w.lastUp = map[string]upState{}
+	w.down = map[string]history.Event{}
+
+	var lastPoll time.Time
+	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
+		if w.IsDrill || len(w.down) > 0 || w.Live.IsFaultWatched() || time.Since(lastPoll) >= nodeIdleInterval {
+			w.Poll(ctx)
+			lastPoll = time.Now()
+		}
+	}
+}
+
+// Poll queries the nodes once. Other callers than run must wait until that has returned.
+func (w *NodeWatcher) Poll(ctx context.Context) {
+	asked := w.Clock.Elapsed()
+	nodes := w.Query(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+
+	now := w.Clock.Elapsed()
+	w.Live.SetNodes(nodes)
+
+	for _, node := range nodes {
+		lastUp, wasUp := w.lastUp[node.Name]
+		event, wasDown := w.down[node.Name]
+
+		switch {
+		case node.Up == nil:
+		case *node.Up:
+			w.lastUp[node.Name] = upState{at: asked, broker: node.Broker}
+			if wasDown {
+				event.To = now
+				delete(w.down, node.Name)
+				w.recordChange(event, "up", now, i18n.Coded("node.up", "%s is up again", node.Name))
+			}
+		case wasUp && !wasDown && !w.Live.HasFaultOn(node.Name) && !w.Collector.IsInjecting(node.Name): // a fault is an event already
+			event = history.Event{
+				Kind:      history.NodeDown,
+				Subject:   node.Name,
+				Broker:    lastUp.broker,
+				IsOffPath: collect.IsOffPath(node.Type),
+				NotBefore: lastUp.at,
+				From:      now,
+				To:        history.Never,
+			}
+			w.down[node.Name] = event
+			w.recordChange(event, string(history.NodeDown), now, i18n.Coded("node.down", "%s is down", node.Name))
+		}
+	}
+}
+
+func (w *NodeWatcher) recordChange(event history.Event, what string, at time.Duration, text i18n.Message) {
+	w.Collector.RecordEvent(event)
+	w.Events.AddEvent(results.Event{AtMillis: at.Milliseconds(), What: what, Target: event.Subject, Result: text})
+	w.Live.AddObserved(results.LiveEvent{AtMillis: at.Milliseconds(), Kind: results.LiveRoute, Subject: event.Subject, Message: text})
+}

@@ -1,0 +1,381 @@
+package observe
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/accounting"
+	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
+	"rmqbench/workloads/internal/load/drive"
+	"rmqbench/workloads/internal/load/lag"
+	"rmqbench/workloads/internal/load/layout"
+)
+
+const (
+	// offsetInterval is the time between two reads of up to queuesPerInterval offsets. A rate between two commits that are 5 s
+	// apart is then right within 4%.
+	offsetInterval    = 200 * time.Millisecond
+	queuesPerInterval = 64
+	// maxFirstReads is how often the offsets of a group are tried before the load.
+	maxFirstReads = 5
+	// maxAbortInterval bounds the time between two reads of a group whose lag can stop the run, which is to happen within 2 s.
+	maxAbortInterval = time.Second
+	// maxUnprotected is how long the load goes on without such a read. It spans three reads that take the longest time.
+	maxUnprotected = 10 * time.Second
+)
+
+// ErrCannotWatch is wrapped by the error of a run that does not start because it cannot observe an application's group.
+var ErrCannotWatch = i18n.Errorf("rmqbench cannot watch consumer group")
+
+// OffsetWatcher reads the offsets of the groups whose messages the ledger does not count: the application's groups, and the run's
+// own that read the results of a service. It passes them to the accounting.
+type OffsetWatcher struct {
+	Reader    driver.GroupWatcher // may be nil
+	Layout    *layout.Layout
+	Clock     *clock.Run
+	Collector *collect.Collector
+	groups    []*observedGroup // set by FindGroups
+
+	StartsCaughtUp bool // see Target.StartCaughtUp
+}
+
+// observedGroup is a group of an OffsetWatcher. One goroutine at a time reads it.
+type observedGroup struct {
+	name, onTarget string
+	topics         *layout.TopicSet
+	isWatched      bool // it is an application's
+	stopsRun       bool // it is watched, and has a threshold with abortOnFail
+	client         lag.Client
+	interval       time.Duration
+
+	members       int // or history.UnknownMembers
+	membersListed time.Time
+	readErr       error     // of the latest read
+	lastRead      time.Time // that has succeeded
+}
+
+// FindGroups decides which groups are read, and refuses a watched group that would show nothing.
+func (w *OffsetWatcher) FindGroups(ctx context.Context) error {
+	for _, watched := range w.Layout.Plan.Watched {
+		g := &observedGroup{
+			name:      watched.Name,
+			onTarget:  w.Layout.GroupName(watched.Name),
+			topics:    w.Layout.Topics[watched.Topic],
+			isWatched: true,
+			stopsRun: slices.ContainsFunc(w.Layout.Plan.Thresholds, func(t workloads.Threshold) bool {
+				return t.AbortsOnLagOf(watched.Name)
+			}),
+		}
+		if err := w.inspectGroup(ctx, g); err != nil {
+			return i18n.Errorf("%w %s: %w", ErrCannotWatch, g.onTarget, err)
+		}
+		w.groups = append(w.groups, g)
+	}
+
+	for _, c := range w.Layout.Plan.Consumers {
+		if c.Match != nil && !c.Broadcast && w.Reader != nil {
+			g := &observedGroup{name: c.Name, onTarget: w.Layout.GroupName(c.Name), topics: w.Layout.Topics[c.Topic]}
+			g.client = lag.Client{Pops: w.Layout.Pops(&c), Filters: c.SQL != "" || workloads.SelectedTags(c.Tags) != nil}
+			g.interval = offsetInterval * time.Duration(len(g.topics.Names))
+			w.groups = append(w.groups, g)
+		}
+	}
+
+	return nil
+}
+
+// inspectGroup checks that an application's group consumes its topics, and completes g.
+func (w *OffsetWatcher) inspectGroup(ctx context.Context, g *observedGroup) error {
+	if w.Reader == nil {
+		return i18n.Errorf("`watch` reads offsets from the brokers, and gRPC does not show them: add --namesrv HOST:PORT")
+	}
+
+	queues := 0
+	for _, topic := range g.topics.Names {
+		info, err := w.Reader.InspectGroup(ctx, g.onTarget, topic)
+		if errors.Is(err, driver.ErrForbidden) { // not wrapped, because the general advice on permissions does not apply
+			return i18n.Errorf("the user needs the permission Get on topic %s, and Get or Sub on the group (%v)", topic, err)
+		}
+		if err != nil {
+			return err
+		}
+		if err := checkWatchable(info, topic); err != nil {
+			return err
+		}
+
+		queues += info.Queues
+		g.client.Pops = info.Pops
+		g.client.Filters = g.client.Filters || info.Filters
+		g.members = max(g.members, info.Members)
+	}
+
+	g.interval = offsetInterval * time.Duration(max(len(g.topics.Names), (queues+queuesPerInterval-1)/queuesPerInterval))
+	if g.stopsRun {
+		g.interval = min(g.interval, maxAbortInterval)
+	}
+
+	if g.stopsRun && g.client.Pops {
+		w.Collector.ShowNotice(i18n.Sprintf("consumer group %s uses POP, so its lag leaves out the messages that it has "+
+			"fetched and not finished, and abortOnFail may stop the run late", g.onTarget))
+	}
+	if g.members == 0 {
+		w.Collector.ShowNotice(i18n.Sprintf("the brokers list no member of consumer group %s: either its application is not "+
+			"running, or it consumes through a proxy", g.onTarget))
+	}
+	return nil
+}
+
+// checkWatchable returns an error if the offsets of a group in a topic would say nothing about the group.
+func checkWatchable(info driver.GroupInfo, topic string) error {
+	switch {
+	case info.Broadcasts:
+		return i18n.Errorf("it broadcasts, so its members keep their offsets to themselves: use `match` if it sends results")
+	case info.ConsumesTopic:
+		return nil
+	case len(info.OtherTopics) > 0:
+		return i18n.Errorf("it consumes %s, and not topic %s: correct its `topic`", results.ListNames(info.OtherTopics), topic)
+	case info.Members > 0:
+		return i18n.Errorf("it has members, but no offset in topic %s: correct its `topic` or, if it has just started, wait for "+
+			"its first commit; a group that broadcasts cannot be watched", topic)
+	case len(info.OtherGroups) > 0:
+		return i18n.Errorf("it does not exist, or has never consumed: start the application, or name one of the groups of topic "+
+			"%s: %s", topic, results.ListNames(info.OtherGroups))
+	}
+	return i18n.Errorf("it does not exist, or has never consumed topic %s: start the application first, or correct the name", topic)
+}
+
+// Track tells the accounting which groups it is going to get offsets of.
+func (w *OffsetWatcher) Track(a *accounting.Aggregator) {
+	for _, g := range w.groups {
+		a.TrackOffsets(g.name, g.interval, g.client)
+	}
+}
+
+// BeginReading is the last step before the load, so that run continues the readings without a gap.
+func (w *OffsetWatcher) BeginReading(ctx context.Context) error {
+	began := w.Clock.Now()
+	if err := w.takeFirstReadings(ctx); err != nil {
+		return err
+	}
+
+	if w.StartsCaughtUp {
+		if err := w.awaitCatchUp(ctx, began); err != nil {
+			return err
+		}
+	}
+
+	w.awaitCommits(ctx)
+	return w.checkInitialLags()
+}
+
+// checkInitialLags refuses a load that a watched group's lag would stop at once. Such a run would
+// measure nothing, and would fail for a lag that it has not caused.
+func (w *OffsetWatcher) checkInitialLags() error {
+	plan := w.Layout.Plan
+	for g, tracker := range w.watched {
+		for _, t := range plan.Thresholds {
+			appliesAtOnce := t.DelayAbortEval == 0 && (t.Phase == "" || t.Phase == plan.Phases[0].Name)
+			if appliesAtOnce && t.AbortsOnLagOf(g.name) && !t.Holds(float64(tracker.Lag())) {
+				return i18n.Errorf("consumer group %s already has a lag of %s, which misses %s (abortOnFail): "+
+					"try again when the application has caught up, or raise the limit",
+					g.onTarget, i18n.Count(tracker.Lag()), t.Text)
+			}
+		}
+	}
+	return nil
+}
+
+// takeFirstReadings returns an error if it cannot read an application's group. It gives up on a group of the run's own, whose
+// offsets then count as unread throughout: the run can still match that group's results.
+func (w *OffsetWatcher) takeFirstReadings(ctx context.Context) error {
+	w.forEachGroup(func(g *observedGroup) {
+		w.readGroup(ctx, g)
+		for reads := 1; g.readErr != nil && reads < maxFirstReads && clock.Sleep(g.interval, ctx.Done()); reads++ {
+			w.readGroup(ctx, g)
+		}
+	})
+
+	for _, g := range w.groups {
+		if g.isWatched && g.readErr != nil {
+			return g.unreadableError()
+		}
+	}
+
+	w.groups = slices.DeleteFunc(w.groups, func(g *observedGroup) bool { return g.readErr != nil })
+	return nil
+}
+
+func (g *observedGroup) unreadableError() error {
+	return i18n.Errorf("%w %s: its offsets cannot be read (%w): make sure that all brokers of its topic respond, each within %s",
+		ErrCannotWatch, g.onTarget, g.readErr, lag.MaxReadTime(g.interval))
+}
+
+// awaitCommits reads the groups until their true positions are known, which takes until the next commit of one that is consuming.
+func (w *OffsetWatcher) awaitCommits(ctx context.Context) {
+	deadline := w.Clock.Now().Add(lag.MinStall + time.Second)
+	isLocated := func(g *observedGroup, t *lag.OffsetTracker) bool { return g.members == 0 || t.IsLocated() }
+
+	for !w.allWatched(isLocated) && w.Clock.Now().Before(deadline) && clock.Sleep(offsetInterval, ctx.Done()) {
+		w.forEachGroup(func(g *observedGroup) { w.readGroup(ctx, g) })
+	}
+}
+
+// awaitCatchUp reads the groups until the application's have committed what they had at a time. It returns an error if their lag
+// stops falling first. Only the sum counts, because one service passes its backlog on to the next.
+func (w *OffsetWatcher) awaitCatchUp(ctx context.Context, since time.Time) error {
+	if w.HaveCaughtUp(since) {
+		return nil
+	}
+
+	behind := i18n.Count(w.totalLag())
+	w.Collector.ShowNotice(i18n.Sprintf("Waiting for the application to catch up with %s messages …", behind))
+
+	var progress lag.Progress
+	for !w.HaveCaughtUp(since) && progress.Add(w.Clock.Now(), w.totalLag()) {
+		if !clock.Sleep(offsetInterval, ctx.Done()) {
+			return ctx.Err()
+		}
+		w.forEachGroup(func(g *observedGroup) { w.readGroup(ctx, g) })
+	}
+
+	for g, t := range w.watched {
+		switch {
+		case t.HasCaughtUp(since):
+		case g.readErr != nil:
+			return g.unreadableError()
+		case !g.client.Filters: // otherwise, the rest may be messages that the group will never consume
+			return i18n.Errorf("consumer group %s is %s messages behind, and its lag has not fallen for %s: "+
+				"try again when the application has caught up", g.onTarget, i18n.Count(t.Lag()), lag.MaxTimeWithoutProgress)
+		}
+	}
+	return nil
+}
+
+func (w *OffsetWatcher) totalLag() (sum int64) {
+	for _, t := range w.watched {
+		sum += t.Lag()
+	}
+	return sum
+}
+
+// Run reads the groups until ctx ends.
+func (w *OffsetWatcher) Run(ctx context.Context) {
+	w.forEachGroup(func(g *observedGroup) {
+		for clock.Sleep(w.untilNextRead(g), ctx.Done()) {
+			w.readGroup(ctx, g)
+			w.checkProtected(g)
+		}
+	})
+}
+
+// checkProtected stops a load that a group's lag could no longer stop. A cluster that is too busy to report
+// offsets is the one in which an application suffers most. A plan that expects outages gets a notice instead.
+func (w *OffsetWatcher) checkProtected(g *observedGroup) {
+	if !g.stopsRun || g.readErr == nil || w.Clock.Since(g.lastRead) < maxUnprotected || !w.Collector.IsLoading() {
+		return
+	}
+
+	problem := i18n.Coded("watch.unprotected", "abortOnFail cannot protect consumer group %s, because its offsets "+
+		"could not be read for %s (%v)", g.onTarget, maxUnprotected, g.readErr)
+	if plan := w.Layout.Plan; plan.Drill || len(plan.Faults()) > 0 {
+		w.Collector.ShowNotice(problem)
+		g.lastRead = w.Clock.Now() // the next notice is due after the same time
+		return
+	}
+	w.Collector.End.Abort(collect.DescribeStop(w.Clock.Elapsed(), problem))
+}
+
+// untilNextRead lets a read fall on the start of each phase. Otherwise the first messages of a rush would be attributed to the
+// calm before it.
+func (w *OffsetWatcher) untilNextRead(g *observedGroup) time.Duration {
+	now := w.Clock.Elapsed()
+	if now < 0 {
+		return -now
+	}
+
+	phase := w.Clock.PhaseAt(now)
+	wait := g.interval - (now-w.Clock.From(phase))%g.interval
+	if untilEnd := w.Clock.To(phase) - now; untilEnd > 0 {
+		return min(wait, untilEnd)
+	}
+	return wait
+}
+
+func (w *OffsetWatcher) forEachGroup(f func(*observedGroup)) {
+	var all sync.WaitGroup
+	for _, g := range w.groups {
+		all.Go(func() { f(g) })
+	}
+	all.Wait()
+}
+
+// readGroup adds a reading of a group to the accounting, unless a broker fails or takes too long.
+func (w *OffsetWatcher) readGroup(ctx context.Context, g *observedGroup) {
+	limited, cancel := context.WithTimeout(ctx, lag.MaxReadTime(g.interval))
+	defer cancel()
+
+	began := w.Clock.Now()
+	positions, err := drive.CollectQueues(limited, g.topics, func(ctx context.Context, topic string) (topicPositions, error) {
+		return w.Reader.GroupOffsets(ctx, g.onTarget, topic)
+	})
+	at := began.Add(w.Clock.Since(began) / 2)
+
+	if err == nil && at.Sub(g.membersListed) >= memberInterval {
+		err = w.listMembers(limited, g, at)
+	}
+
+	g.readErr = err
+	if err != nil {
+		if ctx.Err() == nil {
+			w.Collector.RecordFailedRequest(driver.OpQueryLag, err)
+		}
+		return
+	}
+
+	g.lastRead = at
+	w.Collector.AddOffsets(g.name, lag.Offsets{At: at, Positions: positions, Members: g.members})
+}
+
+type topicPositions = map[driver.Queue]driver.Position
+
+func (w *OffsetWatcher) listMembers(ctx context.Context, g *observedGroup, now time.Time) error {
+	members, err := w.Reader.CountMembers(ctx, g.onTarget, g.topics.Names[0])
+	if err == nil {
+		g.members = members
+		g.membersListed = now
+	}
+	return err
+}
+
+// HaveCaughtUp reports whether the application's groups have committed everything that was stored by a time.
+func (w *OffsetWatcher) HaveCaughtUp(since time.Time) bool {
+	return w.allWatched(func(_ *observedGroup, t *lag.OffsetTracker) bool { return t.HasCaughtUp(since) })
+}
+
+// allWatched reports whether a condition holds for each of the application's groups.
+func (w *OffsetWatcher) allWatched(holds func(*observedGroup, *lag.OffsetTracker) bool) bool {
+	for g, t := range w.watched {
+		if !holds(g, t) {
+			return false
+		}
+	}
+	return true
+}
+
+// watched yields the application's groups with their trackers. The body of the loop holds the collector's lock.
+func (w *OffsetWatcher) watched(yield func(*observedGroup, *lag.OffsetTracker) bool) {
+	goesOn := true
+	for _, g := range w.groups {
+		if g.isWatched && goesOn {
+			w.Collector.View(func(a *accounting.Aggregator) { goesOn = yield(g, a.OffsetsOf(g.name)) })
+		}
+	}
+}
