@@ -64,6 +64,11 @@ var importRules = []struct{ from, to string }{
 	{"~/resources", "workloads workloads/driver"},
 	{"~~/generator", enginePackages + observationPackages + "~~/clock ~~/failover ~/arrival ~/rpc workloads/sysmon"},
 	{"~~/accounting", observationPackages + "~~/lag ~~/search workloads workloads/driver results"},
+	{"~~/collect", stagePackages + "~/rpc internal/spool"},
+	{"~~/drive", stagePackages + "~~/collect"},
+	{"~~/setup", stagePackages + "~~/collect ~~/drive"},
+	{"~~/observe", stagePackages + "~~/collect ~~/drive"},
+	{"~~/verify", stagePackages + "~~/collect ~~/drive ~~/observe ~~/readback"},
 	{"~~/lag", "~/history workloads/driver results"},
 	{"~~/search", "~/history workloads results"},
 	{"~~/provision", "~~/layout ~/resources workloads workloads/driver results"},
@@ -74,14 +79,15 @@ var importRules = []struct{ from, to string }{
 
 	// What surrounds the engine. Only runner knows all of it, and none of it knows runner.
 	{"workloads/runner", "workloads/... profiles/... results/... internal/kubectl internal/spool"},
-	{"~/fleet", targetPackages + "~/build ~/analysis/judge ~/load ~/profiling ~/rpc ~/session internal/kubectl"},
+	{"~/fleet", targetPackages + "~/build ~/analysis/judge ~/load ~~/collect ~/profiling ~/rpc ~/session internal/kubectl"},
 	{"~/session", targetPackages + "~/compat ~/analysis/diagnosis ~/drivers/grpcapi ~/inforce ~/load ~/resources " +
+		"~~/collect ~~/drive ~~/observe ~~/setup " +
 		"~/sampling ~/warmup internal/dirlock"},
 	{"~/compat", targetPackages + "~/flow ~/inforce"},
 	{"~/overrides", "workloads workloads/language ~/inforce profiles profiles/target internal/filter internal/strictyaml"},
 	{"~/inforce", "workloads ~/usage ~/payload profiles profiles/target results internal/properties"},
 	{"~/access", "workloads/driver/... ~/usage profiles profiles/target"},
-	{"~/profiling", "~/load ~/rpc profiles results"},
+	{"~/profiling", "~~/collect ~/rpc profiles results"},
 	{"~/sampling", "workloads/driver results " + clientPackages},
 	{"~/warmup", "workloads/driver profiles"},
 	{"~/gonode", "refbroker/cli"},
@@ -122,8 +128,10 @@ const (
 
 	enginePackages      = "workloads workloads/driver ~/payload ~/random results "
 	observationPackages = "~/flow ~/ledger ~~/layout ~~/observation ~/history ~~/paths ~~/recorder "
-	targetPackages      = "workloads workloads/driver/... ~/access ~/drivers ~/usage profiles profiles/faults results "
-	profilePackages     = "profiles/... internal/dirlock internal/kubectl internal/properties internal/strictyaml "
+	stagePackages       = enginePackages + observationPackages + "~~/accounting ~~/clock ~~/failover ~~/generator ~~/lag ~~/search " +
+		"~/analysis/... ~/resources profiles profiles/faults workloads/sysmon "
+	targetPackages  = "workloads workloads/driver/... ~/access ~/drivers ~/usage profiles profiles/faults results "
+	profilePackages = "profiles/... internal/dirlock internal/kubectl internal/properties internal/strictyaml "
 
 	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting "
 	basePackages   = "refbroker/protocol/... refbroker/internal/budget refbroker/internal/conf refbroker/internal/jsonfile " +

@@ -185,7 +185,7 @@ func (c *Config) complete() (*layout.Layout, error) {
 		c.Nodes = func() []profiles.Node { return nil }
 	}
 
-	c.Sampler = cmp.Or[observe.EvidenceSource](c.Sampler, observe.NoSampler{})
+	c.Sampler = cmp.Or(c.Sampler, observe.NoSampler)
 	if c.Notice == nil {
 		c.Notice = func(i18n.Message) {}
 	}

@@ -82,7 +82,7 @@ type Collector struct {
 
 	quit    chan struct{}
 	running sync.WaitGroup
-	Bugs    bug.Recorder // see view
+	Bugs    bug.Recorder // see View
 
 	mu                       Lock // held during a round; guards the fields below
 	accounting               *accounting.Aggregator
@@ -94,6 +94,7 @@ type Collector struct {
 // thresholdsInterval is how often the timeline gets the thresholds so far. They would double the size of every point.
 const thresholdsInterval = 3 * time.Second
 
+// NewCollector returns a collector that does nothing until StartRounds.
 func NewCollector(
 	generators Fleet, clk *clock.Run, log *slog.Logger, end *Ending, s Sampler, live *LiveLog, out *Output,
 ) *Collector {
@@ -146,7 +147,7 @@ func (c *Collector) Close() {
 
 // View calls f between two rounds. It is the way to the accounting and the judge during the load.
 //
-// If f panics, view stops the run. It calls no function from then on, because the accounting may be
+// If f panics, View stops the run. It calls no function from then on, because the accounting may be
 // inconsistent. The run still closes its clients and cleans up, and then returns the bug.
 func (c *Collector) View(f func(*accounting.Aggregator)) {
 	c.mu.Lock()
@@ -165,6 +166,7 @@ func (c *Collector) StopOnPanic(f func()) {
 	}
 }
 
+// HasPanicked reports whether the accounting or the analysis has panicked; see View.
 func (c *Collector) HasPanicked() bool { return c.Bugs.Err() != nil }
 
 // RecordAfterRound runs a round and then calls f, so that an event is recorded after all observations that preceded the event.
@@ -262,7 +264,7 @@ func (c *Collector) checkReportLag() {
 	}
 }
 
-// sleepWithinPhase waits for d, but at most until the next phase begins. It returns false after close.
+// sleepWithinPhase waits for d, but at most until the next phase begins. It returns false after Close.
 func (c *Collector) sleepWithinPhase(d time.Duration) bool {
 	if !c.clock.HasStart() || c.clock.IsStopped() {
 		return clock.Sleep(d, c.quit)
@@ -315,7 +317,7 @@ func (c *Collector) roundsUntil(condition func() bool) {
 	}
 }
 
-// runIntervals collects the tallies at the end of each interval and of each window, until close.
+// runIntervals collects the tallies at the end of each interval and of each window, until Close.
 func (c *Collector) runIntervals(length time.Duration) {
 	// Shortly before the load, a sample here and in the generators discards the resources that the set-up has used.
 	clock.Sleep(-c.clock.Elapsed()-StartLead/2, c.quit)
@@ -501,7 +503,7 @@ func (c *Collector) RecordFailedRequest(op driver.Op, err error) {
 	}
 }
 
-// Finish writes what remains after close, and completes run; see accounting.Aggregator.Finish.
+// Finish writes what remains after Close, and completes run; see accounting.Aggregator.Finish.
 func (c *Collector) Finish(plan *workloads.Plan, run *results.Run, consumedAll []bool) *analysis.Measurement {
 	c.Out.saveLedger(c.Ledger) // if the summary panics, the report has only this file
 	evidence := c.accounting.Finish(run, consumedAll, c.End.IsAborted())

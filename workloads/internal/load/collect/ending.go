@@ -43,14 +43,17 @@ func (e *Ending) Fail(why i18n.Message) {
 	}
 }
 
+// Cause returns why the run ends early, or the zero value.
 func (e *Ending) Cause() history.Abort {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.why
 }
 
+// IsAborted reports whether the run ends early.
 func (e *Ending) IsAborted() bool { return !e.Cause().Reason.IsZero() }
 
+// ExitCause says how a node's process has ended.
 func ExitCause(exit profiles.Exit) i18n.Message {
 	if exit.Err == nil {
 		return i18n.Coded("node.exited", "its process ended")
@@ -66,6 +69,7 @@ func DescribeInterruption(ctx context.Context, at time.Duration) i18n.Message {
 	return i18n.Coded("run.interrupted", "the run was interrupted after %s; the results up to then are kept", i18n.Tenths(at))
 }
 
+// DescribeStop says when and why the run was stopped.
 func DescribeStop(at time.Duration, cause i18n.Message) i18n.Message {
 	return i18n.Coded("run.stopped", "the run was stopped after %s: %v; the results up to then are kept", i18n.Tenths(at), cause)
 }

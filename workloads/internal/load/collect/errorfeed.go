@@ -13,7 +13,7 @@ import (
 // maxFeedKinds bounds the lines of the feed in a second. Errors of further kinds are only counted.
 const maxFeedKinds = 5
 
-// StartErrorFeed implements Config.ShowErrors. It shows the new errors once a second, and stop shows the rest. Clients never
+// StartErrorFeed implements load.Config.ShowErrors. It shows the new errors once a second, and stop shows the rest. Clients never
 // wait for the output.
 func StartErrorFeed(all *recorder.Errors, p driver.Explainer, show func(i18n.Message)) (stop func()) {
 	var shown recorder.ErrorCursor

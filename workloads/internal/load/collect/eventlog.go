@@ -25,6 +25,7 @@ type EventLog struct {
 	events []results.Event // in the order of time
 }
 
+// NewEventLog returns a log that passes the steps of consumer groups on to record.
 func NewEventLog(clk *clock.Run, live *LiveLog, record func(history.Event)) *EventLog {
 	return &EventLog{clock: clk, live: live, record: record}
 }
@@ -66,6 +67,7 @@ func (l *EventLog) RecordStep(ev results.Event, from, to time.Duration) {
 	}
 }
 
+// AddEvent records an event that is over.
 func (l *EventLog) AddEvent(ev results.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

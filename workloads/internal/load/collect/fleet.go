@@ -43,6 +43,7 @@ type reportResult struct {
 	err    error
 }
 
+// RemoteFleet returns the fleet of the generators at the other ends of some connections.
 func RemoteFleet(generators []GeneratorConn) (f Fleet) {
 	for i, g := range generators {
 		f = append(f, &Link{Control: generator.Remote(g.Conn), GeneratorConn: g, index: i})
@@ -50,6 +51,7 @@ func RemoteFleet(generators []GeneratorConn) (f Fleet) {
 	return f
 }
 
+// IsRemote reports whether the generators are other processes.
 func (f Fleet) IsRemote() bool { return f[0].Conn != nil }
 
 // CallAll calls f concurrently for all generators, and waits for all calls. It returns the error of the failed generator

@@ -15,7 +15,7 @@ import (
 const maxAckSnapshots = 100
 
 // HistoryLog is the history of a run in progress. Every entry goes both to the disk and to the
-// analysis, which gets nothing else that the verdict depends on. collector.mu guards it.
+// analysis, which gets nothing else that the verdict depends on. Collector.mu guards it.
 type HistoryLog struct {
 	*analysis.Stream
 	sendTimeout time.Duration

@@ -69,6 +69,7 @@ func (l *LiveLog) BeginFault(f *LiveFault, role string, at time.Duration) {
 		results.LiveEvent{AtMillis: at.Milliseconds(), Kind: results.LiveFault, Action: f.Action, Subject: f.Node, Message: text})
 }
 
+// UndoFault announces that the node of a fault is back.
 func (l *LiveLog) UndoFault(f *LiveFault, at time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,6 +89,7 @@ func (l *LiveLog) UndoFault(f *LiveFault, at time.Duration) {
 	})
 }
 
+// EndFault says that the run no longer watches the effects of a fault.
 func (l *LiveLog) EndFault(f *LiveFault) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,12 +131,14 @@ func (l *LiveLog) Take() (events []results.LiveEvent, nodes []results.NodeState)
 	return events, nodes
 }
 
+// SetNodes replaces the state of the nodes.
 func (l *LiveLog) SetNodes(nodes []results.NodeState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.nodes = nodes
 }
 
+// IsFaultWatched reports whether any fault is between BeginFault and EndFault.
 func (l *LiveLog) IsFaultWatched() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -4,11 +4,16 @@ package collect
 // of testing/synctest from advancing.
 type Lock chan struct{}
 
+// NewLock returns an unlocked Lock.
 func NewLock() Lock { return make(Lock, 1) }
 
-func (l Lock) Lock()   { l <- struct{}{} }
+// Lock is as in sync.Mutex.
+func (l Lock) Lock() { l <- struct{}{} }
+
+// Unlock is as in sync.Mutex.
 func (l Lock) Unlock() { <-l }
 
+// TryLock is as in sync.Mutex.
 func (l Lock) TryLock() bool {
 	select {
 	case l <- struct{}{}:

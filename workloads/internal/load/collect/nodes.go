@@ -8,7 +8,7 @@ import (
 	"rmqbench/workloads/internal/load/failover"
 )
 
-// NodeList returns the current nodes of the target; see Config.Nodes.
+// NodeList returns the current nodes of the target; see load.Config.Nodes.
 type NodeList func() []profiles.Node
 
 // NameOf returns the name of the node at an address, or the address if the profile does not name it.

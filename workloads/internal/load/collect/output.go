@@ -77,6 +77,7 @@ type Output struct {
 	err            error
 }
 
+// NewOutput returns an output that aborts the run through end if the disk fails.
 func NewOutput(cfg Reporting, c *clock.Run, end *Ending) *Output {
 	return &Output{
 		sink:       cfg.Out,

@@ -18,7 +18,7 @@ import (
 // slow event does not delay the next.
 type Scheduler struct {
 	Clock      *clock.Run
-	EndLoad    <-chan struct{} // see Config.EndLoad
+	EndLoad    <-chan struct{} // see load.Config.EndLoad
 	Generators collect.Fleet
 	Collector  *collect.Collector
 	Groups     ConsumerGroups

@@ -392,6 +392,7 @@ type WatchedFault struct {
 	Acked []ledger.SequenceSet // messages that were acknowledged when the observation ended, by producer
 }
 
+// AddFault records a fault that is over, with the messages that were acknowledged by then.
 func (l *FaultLog) AddFault(f results.Fault, acked []ledger.SequenceSet) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

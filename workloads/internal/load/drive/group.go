@@ -115,6 +115,7 @@ type member struct {
 	host *collect.Link
 }
 
+// Name returns the name of the group on the target.
 func (g *ConsumerGroup) Name() string { return g.Resource.Name }
 
 // Config returns the part of the configuration that all members share.
@@ -122,6 +123,7 @@ func (g *ConsumerGroup) Config() driver.ConsumerConfig {
 	return g.Layout.ConsumerConfig(g.Spec, g.IsGuarded())
 }
 
+// Size returns the current number of members.
 func (g *ConsumerGroup) Size() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -35,7 +35,7 @@ type SharingMonitor struct {
 	Groups      drive.ConsumerGroups
 	Collector   *collect.Collector
 	End         *collect.Ending
-	EarlierRuns []uint64 // the hashes of Config.EarlierRuns
+	EarlierRuns []uint64 // the hashes of load.Config.EarlierRuns
 }
 
 // SeesGroups reports whether the run has checked the members and backlogs of its groups at the brokers.

@@ -26,6 +26,7 @@ type DeadLetterPoller struct {
 	lastRead time.Time
 }
 
+// NewDeadLetterPoller returns a poller, which reads nothing if reader is nil.
 func NewDeadLetterPoller(reader driver.DeadLetterReader, l *layout.Layout, clk *clock.Run, c *collect.Collector) *DeadLetterPoller {
 	return &DeadLetterPoller{reader: reader, layout: l, clock: clk, collector: c, reading: collect.NewLock()}
 }

@@ -50,7 +50,7 @@ func (w *NodeWatcher) run(ctx context.Context) {
 	}
 }
 
-// Poll queries the nodes once. Other callers than run must wait until that has returned.
+// Poll queries the nodes once. Other callers than Run must wait until that has returned.
 func (w *NodeWatcher) Poll(ctx context.Context) {
 	asked := w.Clock.Elapsed()
 	nodes := w.Query(ctx)

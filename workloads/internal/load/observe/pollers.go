@@ -26,7 +26,7 @@ import (
 // Samplers observe the target during the load, for the timeline.
 type Samplers struct {
 	Lag        *LagPoller
-	Slaves     *replicaPoller
+	Slaves     *ReplicaPoller
 	Nodes      func() []profiles.Node
 	NodeStates *NodeWatcher // may be nil
 	usage      *sysmon.Monitor
@@ -109,9 +109,9 @@ const (
 	caughtUpBelow = 1 << 20
 )
 
-// replicaPoller samples the replication lag of each broker. A slow master yields fewer samples, so the result
+// ReplicaPoller samples the replication lag of each broker. A slow master yields fewer samples, so the result
 // may look better than it is.
-type replicaPoller struct {
+type ReplicaPoller struct {
 	reader   driver.ReplicationReader // may be nil
 	clock    *clock.Run
 	interval time.Duration // while there are slaves
@@ -141,8 +141,9 @@ func ReplicaInterval(plan *workloads.Plan, external bool) time.Duration {
 	return fastReplicaInterval
 }
 
-func NewReplicaPoller(reader driver.ReplicationReader, c *clock.Run, interval time.Duration) *replicaPoller {
-	return &replicaPoller{
+// NewReplicaPoller returns a poller, which samples nothing if reader is nil.
+func NewReplicaPoller(reader driver.ReplicationReader, c *clock.Run, interval time.Duration) *ReplicaPoller {
+	return &ReplicaPoller{
 		reader:   reader,
 		clock:    c,
 		interval: interval,
@@ -151,7 +152,7 @@ func NewReplicaPoller(reader driver.ReplicationReader, c *clock.Run, interval ti
 	}
 }
 
-func (r *replicaPoller) run(ctx context.Context) {
+func (r *ReplicaPoller) run(ctx context.Context) {
 	if r.reader == nil {
 		return
 	}
@@ -166,7 +167,7 @@ func (r *replicaPoller) run(ctx context.Context) {
 }
 
 // pollMasters samples every master that responds, and reports whether any has a slave.
-func (r *replicaPoller) pollMasters(ctx context.Context) bool {
+func (r *ReplicaPoller) pollMasters(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 
@@ -207,7 +208,7 @@ func (r *replication) addSample(s driver.Slave, now time.Time, isMeasured bool) 
 }
 
 // take returns each broker's maximum and mean lag since the last call.
-func (r *replicaPoller) take() (highest, mean map[string]int64) {
+func (r *ReplicaPoller) take() (highest, mean map[string]int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -225,7 +226,7 @@ func (r *replicaPoller) take() (highest, mean map[string]int64) {
 	return highest, mean
 }
 
-func (r *replicaPoller) summary() (all []results.Replication) {
+func (r *ReplicaPoller) summary() (all []results.Replication) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -259,6 +260,7 @@ type LagPoller struct {
 	wasRead map[string]bool               // by sampled group: whether a periodic sample has ever had a lag
 }
 
+// NewLagPoller returns a poller, which samples nothing if reader is nil.
 func NewLagPoller(reader driver.LagReader, of *layout.Layout) *LagPoller {
 	l := &LagPoller{
 		reader:  reader,

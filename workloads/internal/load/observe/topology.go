@@ -26,15 +26,17 @@ type EvidenceSource interface {
 }
 
 // NoSampler is the Sampler for a target whose nodes cannot be observed.
-type NoSampler struct{}
+var NoSampler EvidenceSource = noSampler{}
 
-func (NoSampler) Discover(context.Context, map[string]string, func(string) bool) (t results.Topology) {
+type noSampler struct{}
+
+func (noSampler) Discover(context.Context, map[string]string, func(string) bool) (t results.Topology) {
 	return t
 }
 
-func (NoSampler) Finish(context.Context)                                           {}
-func (NoSampler) Run(context.Context)                                              {}
-func (NoSampler) Take(*results.Point) (_ []results.NodeSample, t results.Topology) { return nil, t }
+func (noSampler) Finish(context.Context)                                           {}
+func (noSampler) Run(context.Context)                                              {}
+func (noSampler) Take(*results.Point) (_ []results.NodeSample, t results.Topology) { return nil, t }
 
 // DiscoverTopology records the topology before the load, and returns the findings that follow from the routes alone.
 // Topics with a count are left out, because no single route describes them.
