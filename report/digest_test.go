@@ -309,7 +309,7 @@ func TestOutageWithoutFault(t *testing.T) {
 	rec.Run.Outages = []results.Outage{
 		{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, Open: true},
 	}
-	wantAll(t, Summary(rec, tty.Options{}), "≥ 5.01 s broker-b, from 300 ms on", "producers broker-b – 300 ms ≥ 5.01 s 20 ms –")
+	wantAll(t, Summary(rec, tty.Options{}), "≥ 5.01 s broker-b, from 300 ms on", "producers broker-b – 300 ms ≥ 5.01 s –")
 }
 
 func TestCrowdedSummaryKeepsLedgerAndEssentialNotes(t *testing.T) {

@@ -251,7 +251,7 @@ func TestManyEventsStayReadable(t *testing.T) {
 		t.Errorf("%d rows: %s", n, s.Tables[0].Caption)
 	}
 
-	marks := (runReport{Timeline: &timeline.Timeline{End: 5000, Record: &results.Record{Run: r}}}).newMarkers(nil)
+	marks := (runReport{Timeline: &timeline.Timeline{End: 5000, Record: &results.Record{Run: r}}}).newMarkers(nil, false)
 	named := 0
 	for _, m := range marks {
 		if m.Label != "" {

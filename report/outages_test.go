@@ -24,7 +24,9 @@ func TestSummaryOfRanges(t *testing.T) {
 
 	for want, edit := range map[string]func(*results.Run){
 		"Outage for producers 14.9 s longest of 15 gaps, median 8 s, shortest 1.20 s; cluster 402 ms": func(*results.Run) {},
-		"Outage for producers ≥ 14.9 s longest of 15 gaps, median 8 s":                                func(r *results.Run) { r.Outages[0].Open = true },
+		"Outage for producers ≥ 14.9 s longest of 15 gaps, median 8 s": func(r *results.Run) {
+			r.Outages[0].Open = true
+		},
 		"Outage for consumers 15.2 s queue 2 of broker-a, from 24 s on": func(r *results.Run) {
 			r.Outages[1].Events = nil
 			r.Outages[1].Places[0].Queues = []int{2}

@@ -47,7 +47,7 @@ func TestChineseReportHasNoEnglish(t *testing.T) {
 
 			g := newRunReport(locale.Chinese, m.Open(t, name))
 			all := allTexts(newDocument(g))
-			for _, m := range g.newMarkers(nil) {
+			for _, m := range g.newMarkers(nil, false) {
 				all = append(all, m.Label)
 			}
 

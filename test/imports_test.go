@@ -128,8 +128,8 @@ const (
 
 	enginePackages      = "workloads workloads/driver ~/payload ~/random results "
 	observationPackages = "~/flow ~/ledger ~~/layout ~~/observation ~/history ~~/paths ~~/recorder "
-	stagePackages       = enginePackages + observationPackages + "~~/accounting ~~/clock ~~/failover ~~/generator ~~/lag ~~/search " +
-		"~/analysis/... ~/resources profiles profiles/faults workloads/sysmon "
+	stagePackages       = enginePackages + observationPackages + "~~/accounting ~~/clock ~~/failover ~~/generator ~~/lag " +
+		"~~/search ~/analysis/... ~/resources profiles profiles/faults workloads/sysmon "
 	targetPackages  = "workloads workloads/driver/... ~/access ~/drivers ~/usage profiles profiles/faults results "
 	profilePackages = "profiles/... internal/dirlock internal/kubectl internal/properties internal/strictyaml "
 

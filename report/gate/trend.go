@@ -343,7 +343,8 @@ func (trend *Trend) newDocument() *doc.Document {
 	}
 
 	document.Headlines = []doc.Headline{
-		{Label: trend.l.Sprintf("Runs"), Value: formatCount(runs), Note: trend.l.Sprintf("in %s", formatSeriesCount(trend.l, len(trend.series)))},
+		{Label: trend.l.Sprintf("Runs"), Value: formatCount(runs),
+			Note: trend.l.Sprintf("in %s", formatSeriesCount(trend.l, len(trend.series)))},
 		{
 			Label: trend.l.Sprintf("Changes"),
 			Value: formatCount(changes),

@@ -56,7 +56,8 @@ func addThreshold(plan *workloads.Plan, text string, isAsked map[int]bool) error
 	}
 
 	if asked.Window > 0 {
-		return i18n.Errorf("a run saves only the windows of its own thresholds: leave out `per`, or change only the limit of one of those")
+		return i18n.Errorf("a run saves only the windows of its own thresholds: " +
+			"leave out `per`, or change only the limit of one of those")
 	}
 	isAsked[len(plan.Thresholds)] = true
 	plan.Thresholds = append(plan.Thresholds, asked)

@@ -76,7 +76,8 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 		select {
 		case exit, ok := <-exits:
 			if ok {
-				return i18n.Errorf("%s died before the load began (%s): its log is %s", exit.Node.Name, collect.ExitCause(exit), exit.Node.Log)
+				return i18n.Errorf("%s died before the load began (%s): its log is %s",
+					exit.Node.Name, collect.ExitCause(exit), exit.Node.Log)
 			}
 			exits = nil
 		case declined := <-co.collector.Declined:

@@ -405,7 +405,8 @@ func TestServingAtTheEnd(t *testing.T) {
 			happens: func(w *world) {
 				w.End.Queues.Failures = []history.QueueFailure{{Topic: "t", Broker: brokerA, Queue: 3, IsProven: true, WasAcked: true}}
 			},
-			want: fail, says: lines{brokerAIsDown, "queue 3 of topic t on broker-a did not return", "failed the probe"}, omits: "checked only",
+			want: fail, says: lines{brokerAIsDown, "queue 3 of topic t on broker-a did not return", "failed the probe"},
+			omits: "checked only",
 		}, {
 			name: "the probe has no time to decide on a queue",
 			happens: func(w *world) {

@@ -12,8 +12,8 @@ import (
 	"rmqbench/workloads/internal/history"
 )
 
-// EvaluateWindow returns the result of a threshold in a window. If there are too few samples for a percentile, the slowest message
-// stands for it.
+// EvaluateWindow returns the result of a threshold in a window. If there are too few samples for a percentile,
+// the slowest message stands for it.
 func EvaluateWindow(w *history.Window, threshold workloads.Threshold) results.Threshold {
 	value, hasValue := w.Value(threshold.Metric)
 	if _, isPercentile := results.Percentile(threshold.Metric); isPercentile && !hasValue {

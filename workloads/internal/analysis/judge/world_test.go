@@ -194,7 +194,9 @@ func (w *world) group(name string) *results.GroupLedger {
 
 // run plays the run second by second, and calls the judge as the engine does.
 func (w *world) run() {
-	w.Judge = judge.New(&history.Setup{Plan: w.Plan, AbortAfter: w.abortAfter, SendTimeout: time.Second, RouteInterval: w.routeInterval})
+	w.Judge = judge.New(&history.Setup{
+		Plan: w.Plan, AbortAfter: w.abortAfter, SendTimeout: time.Second, RouteInterval: w.routeInterval,
+	})
 	second := 0
 	for i := range w.Plan.Phases {
 		phase := &w.Plan.Phases[i]

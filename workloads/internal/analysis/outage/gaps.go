@@ -58,16 +58,19 @@ func (f *Finder) appendGaps(out []gap, span *history.Span) []gap {
 
 	// A client that is not ready has no work. A long absence ends the gap, and another may follow it. A
 	// brief one only does not count towards the limit, or it would cut a real outage into harmless pieces.
+	// The same holds for a stall of the generator with a gap on both sides.
 	rest := whole
 	var unready time.Duration
 	for _, absence := range f.handlers.unready(span.Path, whole.period) {
-		if absence.length() < stallLimit {
+		before := gap{period: period{rest.from, absence.from}, span: span}
+		countsSoFar := before.length()-unready >= limit
+		goesOn := countsSoFar && f.handlers.isStall(absence) && rest.to-absence.to >= stallLimit
+		if absence.length() < stallLimit || goesOn {
 			unready += absence.within(rest.period).length()
 			continue
 		}
 
-		before := gap{period: period{rest.from, absence.from}, span: span}
-		if before.length()-unready >= limit {
+		if countsSoFar {
 			out = append(out, before)
 		}
 		rest.from = absence.to

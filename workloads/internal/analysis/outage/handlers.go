@@ -108,6 +108,11 @@ func (h *handlers) unready(path history.Path, during period) (union periods) {
 	return union
 }
 
+// isStall reports whether a result of unready is only a stall of the generators.
+func (h *handlers) isStall(absence period) bool {
+	return slices.Contains(h.stalls.overlapping(absence), absence)
+}
+
 // appendUnready asks only the members that have had the queue. If none is known, it may be with any.
 func (s *subscriber) appendUnready(out periods, path history.Path, during period) periods {
 	out = append(out, s.away.overlapping(during)...)

@@ -178,7 +178,8 @@ func TestFewFailuresOfManyProducers(t *testing.T) {
 
 func queueSpan(state history.State, queue int32, member int, from, to time.Duration) history.Span {
 	path := history.Path{Consumes: true, Broker: "a", Queue: queue}
-	return history.Span{State: state, Path: path, Member: member, From: from, To: to, LastProgress: from, NextProgress: to, Delayed: 5}
+	return history.Span{State: state, Path: path, Member: member, From: from, To: to,
+		LastProgress: from, NextProgress: to, Delayed: 5}
 }
 
 func TestQueueWaitsOnlyForAFreeHandler(t *testing.T) {
@@ -208,7 +209,8 @@ func TestQueueWaitsOnlyForAFreeHandler(t *testing.T) {
 func TestOverlappingGapsAreOneOutage(t *testing.T) {
 	t.Parallel()
 
-	f := newTestFinder(fault("early", sec, 2*sec), fault("a", 10*sec, 12*sec), fault("b", 10*sec, 12*sec), fault("late", 50*sec, 51*sec))
+	f := newTestFinder(fault("early", sec, 2*sec), fault("a", 10*sec, 12*sec), fault("b", 10*sec, 12*sec),
+		fault("late", 50*sec, 51*sec))
 	spans := []history.Span{
 		queueSpan(history.Waiting, 0, 0, 10*sec, 13*sec), queueSpan(history.Waiting, 2, 0, 12*sec, 20*sec),
 		queueSpan(history.Waiting, 3, 0, 19*sec, 21*sec), queueSpan(history.Served, 9, 0, 0, 5*sec),

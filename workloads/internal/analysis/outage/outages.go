@@ -95,7 +95,28 @@ func (f *Finder) joinGaps(gaps []gap) (outages []results.Outage) {
 	}
 
 	slices.SortStableFunc(outages, compareStarts)
-	return outages
+	return dropLesser(outages)
+}
+
+// dropLesser removes the outages below the stall limit that are not the longest of any event. Those count
+// only to tell what an event has cost, and a node that stops or starts often causes some slow sends too.
+func dropLesser(outages []results.Outage) []results.Outage {
+	type key struct {
+		clients string
+		event   results.OutageEvent
+	}
+
+	longest := map[key]int64{}
+	for _, o := range outages {
+		for _, event := range o.Events {
+			longest[key{o.Clients, event}] = max(longest[key{o.Clients, event}], o.Millis)
+		}
+	}
+
+	return slices.DeleteFunc(outages, func(o results.Outage) bool {
+		isLongestOf := func(event results.OutageEvent) bool { return longest[key{o.Clients, event}] == o.Millis }
+		return !o.Open && fromMillis(o.Millis) < stallLimit && !slices.ContainsFunc(o.Events, isLongestOf)
+	})
 }
 
 func compareStarts(a, b results.Outage) int {

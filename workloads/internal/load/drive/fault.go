@@ -256,7 +256,9 @@ func (r *FaultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 // newEvent returns the event of a fault that is about to be injected into a named node.
 func (r *FaultRunner) newEvent(f faults.Fault) history.Event {
 	event := history.Event{Kind: history.Fault, Action: string(f.Action), Subject: f.Target, Broker: r.affectedBroker(f.Target)}
-	event.IsOffPath = slices.ContainsFunc(r.Nodes(), func(n profiles.Node) bool { return n.Name == f.Target && collect.IsOffPath(n.Role) })
+	event.IsOffPath = slices.ContainsFunc(r.Nodes(), func(n profiles.Node) bool {
+		return n.Name == f.Target && collect.IsOffPath(n.Role)
+	})
 
 	// The sends so far get an interval of their own, so that the fault excuses none of their errors.
 	r.Collector.ViewWithSends(func() {})

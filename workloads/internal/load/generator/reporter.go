@@ -26,10 +26,11 @@ type reporter struct {
 	clock   *clock.Run
 	cpus    int // before the runtime was tuned
 
+	heartbeat paths.Heartbeat
+
 	mu           sync.Mutex
 	errors       recorder.ErrorCursor
 	journalEnded bool
-	heartbeat    paths.Heartbeat
 	lastReport   time.Duration
 	lastSpans    time.Duration
 
@@ -73,9 +74,7 @@ func (r *reporter) start(pacers []*pacer) {
 // watchStalls keeps the heartbeat going until done is closed.
 func (r *reporter) watchStalls(done <-chan struct{}) {
 	for clock.Sleep(paths.BeatInterval, done) {
-		r.mu.Lock()
 		r.heartbeat.Beat(r.clock.Elapsed())
-		r.mu.Unlock()
 	}
 }
 
@@ -134,8 +133,7 @@ func (r *reporter) takeReport(request observation.Request, isLast bool) *observa
 func (r *reporter) addSpans(out *observation.Report, isLast bool) {
 	now := r.clock.Elapsed()
 	r.heartbeat.Beat(now) // a stall must be reported no later than the results that the stall delayed
-	out.Spans = r.heartbeat.Stalls
-	r.heartbeat.Stalls = nil
+	out.Spans = r.heartbeat.Take()
 
 	if now-r.lastSpans < history.Resolution && !isLast {
 		return

@@ -276,7 +276,11 @@ func (t *OffsetTracker) TakePoint(now time.Time) (point results.WatchPoint, lag 
 		t.rateFrom = t.sample
 	}
 
-	point = results.WatchPoint{Members: history.UnknownMembers, Consumed: round(t.sample.Consumed), AsOfMillis: t.sample.At.Milliseconds()}
+	point = results.WatchPoint{
+		Members:    history.UnknownMembers,
+		Consumed:   round(t.sample.Consumed),
+		AsOfMillis: t.sample.At.Milliseconds(),
+	}
 	if t.latest == nil || now.Sub(t.latest.at) > MaxReadTime(t.poll) {
 		return point, lag
 	}

@@ -27,7 +27,9 @@ type DeadLetterPoller struct {
 }
 
 // NewDeadLetterPoller returns a poller, which reads nothing if reader is nil.
-func NewDeadLetterPoller(reader driver.DeadLetterReader, l *layout.Layout, clk *clock.Run, c *collect.Collector) *DeadLetterPoller {
+func NewDeadLetterPoller(
+	reader driver.DeadLetterReader, l *layout.Layout, clk *clock.Run, c *collect.Collector,
+) *DeadLetterPoller {
 	return &DeadLetterPoller{reader: reader, layout: l, clock: clk, collector: c, reading: collect.NewLock()}
 }
 

@@ -93,5 +93,7 @@ func (w *NodeWatcher) Poll(ctx context.Context) {
 func (w *NodeWatcher) recordChange(event history.Event, what string, at time.Duration, text i18n.Message) {
 	w.Collector.RecordEvent(event)
 	w.Events.AddEvent(results.Event{AtMillis: at.Milliseconds(), What: what, Target: event.Subject, Result: text})
-	w.Live.AddObserved(results.LiveEvent{AtMillis: at.Milliseconds(), Kind: results.LiveRoute, Subject: event.Subject, Message: text})
+	w.Live.AddObserved(results.LiveEvent{
+		AtMillis: at.Milliseconds(), Kind: results.LiveRoute, Subject: event.Subject, Message: text,
+	})
 }

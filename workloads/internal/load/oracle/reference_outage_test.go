@@ -210,7 +210,8 @@ func (r *reference) checkOutages() {
 		})
 	}
 	r.checkOutageTotals("producers", some(r.producers, isAcknowledged), sec)
-	r.checkOutageTotals("consumers", readsFrom(isAcknowledged), sec+2*sec*time.Duration(oneIf(readsFrom((*producerGroup).isHeldBack))))
+	r.checkOutageTotals("consumers", readsFrom(isAcknowledged),
+		sec+2*sec*time.Duration(oneIf(readsFrom((*producerGroup).isHeldBack))))
 	r.checkMissing()
 }
 
@@ -239,7 +240,8 @@ func (r *reference) checkOutage(n node, downtimes []downtime) {
 		for _, field := range []string{"broker", "group", "fromMillis", "toMillis"} {
 			place.require(field, isWithin(r.spanOfPlace(place), own, slack), "a time in which the broker did not serve")
 		}
-		place.require("open", !place.flag("open") || r.died != never || some(own, func(d downtime) bool { return d.to >= r.stop }), false)
+		place.require("open", !place.flag("open") || r.died != never ||
+			some(own, func(d downtime) bool { return d.to >= r.stop }), false)
 	}
 	n.equal("open", some(n.list("places"), func(place node) bool { return place.flag("open") }))
 

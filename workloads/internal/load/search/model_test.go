@@ -154,7 +154,8 @@ func (m *model) newReading(at time.Duration) Reading {
 	}
 
 	due := m.acked.countUntil(m.now)
-	m.backlogs = append(m.backlogs, history.Sample{At: at, Arrived: float64(due), Backlog: float64(due - m.consumed.countUntil(m.now))})
+	m.backlogs = append(m.backlogs, history.Sample{At: at, Arrived: float64(due),
+		Backlog: float64(due - m.consumed.countUntil(m.now))})
 
 	r.Queues = []QueueUpdate{
 		{States: history.Curve{{At: at, Arrived: float64(m.arrivals), Backlog: float64(m.arrivals - r.Sends.Ended)}}},
