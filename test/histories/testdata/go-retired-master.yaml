@@ -1,0 +1,25 @@
+done: >-
+  An operator makes one of two masters read-only, and then stops it for good. The messages of the other master must not
+  wait.
+cluster: two masters of refbroker, as an external cluster
+flags: --driver wire
+steps:
+  - at 2.82 s, read-only broker-a
+  - at 5.9 s, stop broker-a
+workload: |
+  drill: true
+  topics: {orders: {queues: 4}}
+  consumers: {c: {members: 2}}
+  phases:
+    load:
+      duration: 30s
+      arrivals: 50/s
+    drain: {duration: 40s}
+  thresholds: [{threshold: outage.unrecovered <= 1, replacesDefault: true}, outage.max <= 3s, outage.consumers.max <= 3s]
+  limits: {lateness: 2s}
+expect:
+  verdict: PASS
+  unrecovered: ["broker-a"]
+  producers:
+    - {broker: broker-a, start: [2.32, 3.82], length: [0, 1.5], optional: true}
+  consumers: []
