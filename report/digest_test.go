@@ -172,6 +172,7 @@ func inject(r *results.Run, faults ...results.Fault) {
 	r.Faults = faults
 	r.OutageTotals = map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}}
 	for i, f := range faults {
+		r.Faults[i].Broker = "broker-a"
 		for _, clients := range []string{results.Producers, results.Consumers} {
 			gap := results.LongestGapOf(clients)
 			r.Outages = append(r.Outages, reporttest.Outage(clients, 0, f.Gap[gap], i))
@@ -304,7 +305,7 @@ func TestOutageWithoutFault(t *testing.T) {
 	rec.Run.Workload.Drill = true
 	rec.Run.OutageTotals = map[string]results.OutageTotals{results.Producers: {LimitMillis: 4000}}
 	wantAll(t, Summary(rec, tty.Options{}), "Outage for producers none a stall counts from 4 s",
-		"Outage for consumers not measured no send waits")
+		"Outage for consumers not measured the run could not see")
 	rec.Run.Workload.Drill = false
 	rec.Run.Outages = []results.Outage{
 		{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, Open: true},

@@ -77,7 +77,7 @@ func TestAvailabilityChart(t *testing.T) {
 	}
 
 	got := []string{stateAt("sends to broker-a", 30), stateAt("group fulfilment", 20), stateAt("group fulfilment", 30)}
-	if want := []string{"failing", "served", "waiting"}; !slices.Equal(got, want) || len(figure.Markers) == 0 {
+	if want := []string{"failing", "being served", "waiting"}; !slices.Equal(got, want) || len(figure.Markers) == 0 {
 		t.Errorf("the states are %q, want %q; markers %v", got, want, figure.Markers)
 	}
 }

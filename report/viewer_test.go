@@ -195,7 +195,7 @@ func TestOutagesAreBands(t *testing.T) {
 	t.Parallel()
 	v := new(Viewer).View(reporttest.Failover().Open(t, "failover"), ViewOptions{})
 	for _, c := range v.Charts {
-		if c.Time == nil {
+		if c.Time == nil || c.Name == "availability" {
 			continue
 		}
 

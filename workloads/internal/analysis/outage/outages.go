@@ -56,7 +56,7 @@ func (f *Finder) sumOutages(run *results.Run) map[string]results.OutageTotals {
 		}
 	}
 
-	measured := slices.IndexFunc(run.Phases, func(p results.Phase) bool { return !p.Warmup })
+	measured := slices.IndexFunc(run.Phases, func(p results.Phase) bool { return !p.Warmup && p.Length() > 0 })
 	for _, o := range run.Outages {
 		if _, endMillis := o.Extent(); measured >= 0 && endMillis > run.Phases[measured].StartMillis {
 			one := results.OutageTotals{Count: 1, MaxMillis: o.Millis, TotalMillis: o.Millis, Open: o.Open}

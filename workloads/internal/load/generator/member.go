@@ -112,8 +112,28 @@ func (m *member) handleBatch(messages []*driver.Received) error {
 // handleResult is the handler of a member that reads the results of a service. The ledger does not see these messages: the
 // run has not sent them, even if the service has copied the identity of a request.
 func (m *member) handleResult(r *driver.Received) error {
-	m.records.flows.RecordResult(m.index, r, m.awaitUnpaused(r.Age).UnixNano())
+	now := m.awaitUnpaused(r.Age)
+	if m.isOfOtherTopic(r) {
+		m.recordDelivery(r, now) // as misrouted
+	} else {
+		m.records.flows.RecordResult(m.index, r, now.UnixNano())
+	}
 	return nil
+}
+
+// isOfOtherTopic reports whether a message names another topic of the run than the member's. Its content
+// cannot show that, because a service may forward a request unchanged.
+func (m *member) isOfOtherTopic(r *driver.Received) bool {
+	if r.Topic == m.topics.Name {
+		return false
+	}
+
+	for _, topics := range m.layout.Topics {
+		if topics != m.topics && slices.Contains(topics.Names, r.Topic) {
+			return true
+		}
+	}
+	return false
 }
 
 // awaitUnpaused returns when a message counts as received, which the client has handed over age ago. A paused group keeps
