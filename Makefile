@@ -91,7 +91,8 @@ test-capacity: ## the capacity search, against targets with a known limit; takes
 	@cd test/capacity && $(GO) test -vet=off -tags capacity -timeout 0 $(if $(KINDS),-kinds '$(KINDS)') -searches $(or $(SEARCHES),10) \
 	  -seed $(or $(SEED),1) -keep '$(abspath $(KEEP))' -program '$(abspath $(RMQBENCH))'
 
-test-application: ## the outages that client-java reports, against those of a Java application; needs Java, takes 25 minutes on four cores; ONLY=go-one-master and ROUNDS select, KEEP=DIR keeps the runs
+test-application: ## the outages that client-java reports, against a plain log and a Java application; needs Java, takes 25 minutes on four cores; ONLY=go-one-master and ROUNDS select, KEEP=DIR keeps the runs
+	@$(GO) test -count 1 -v -vet=off -tags application -parallel 3 -run 'PlainLog/$(ONLY)' ./workloads/runner
 	@cd test/application && $(GO) test -vet=off -tags application -timeout 0 -run '/$(ONLY)' -rounds $(or $(ROUNDS),10) -keep '$(abspath $(KEEP))'
 
 test-service: ## the example service on refbroker and Java, with measured against true values; needs Java and a quiet machine; ONLY=go-single/limit selects

@@ -27,6 +27,7 @@ type entry struct {
 	at     time.Time
 	event  string
 	broker string
+	order  string
 	called time.Time // of a send
 }
 
@@ -42,7 +43,7 @@ func parseLog(text string) (log applicationLog, _ error) {
 	for line := range strings.Lines(text) {
 		var e entry
 		var millis int64
-		if _, err := fmt.Sscan(line, &millis, &e.event, &e.broker); err != nil {
+		if _, err := fmt.Sscan(line, &millis, &e.event, &e.broker, &e.order); err != nil {
 			return nil, fmt.Errorf("the application has logged %q: %w", line, err)
 		}
 
@@ -79,8 +80,7 @@ func (l applicationLog) count(event, broker string, w window) (n int64) {
 	return n
 }
 
-// outage returns the longest time within the window in which an event did not happen at a broker. For the event received and
-// anyBroker, that is the consumer's outage.
+// outage returns the longest time within the window in which an event did not happen at a broker.
 func (l applicationLog) outage(event, broker string, w window) (longest time.Duration) {
 	previous := w.from
 	for _, at := range l.times(event, broker) {
@@ -91,6 +91,24 @@ func (l applicationLog) outage(event, broker string, w window) (longest time.Dur
 	}
 
 	return max(longest, w.to.Sub(previous))
+}
+
+// longestWait returns the longest time from an acknowledgement in the window to the first delivery of its
+// order. That is the consumer's outage.
+func (l applicationLog) longestWait(w window) (longest time.Duration) {
+	firstReceived := map[string]time.Time{}
+	for _, e := range slices.Backward(l) {
+		if e.event == received {
+			firstReceived[e.order] = e.at
+		}
+	}
+
+	for _, e := range l {
+		if at, wasReceived := firstReceived[e.order]; wasReceived && e.event == sent && w.contains(e.at) {
+			longest = max(longest, at.Sub(e.at))
+		}
+	}
+	return longest
 }
 
 // failingTime returns the time from the call of the window's first failed send to the first acknowledgement of a send that was
@@ -145,6 +163,9 @@ func TestOutageInLog(t *testing.T) {
 
 	if n := log.count(failed, anyBroker, w); n != 1 {
 		t.Errorf("%d failed sends, want 1", n)
+	}
+	if got := log.longestWait(w); got != 3*time.Second {
+		t.Errorf("an order waited for %s, want 3s", got)
 	}
 	if got := log.failingTime(w); got != 1500*time.Millisecond {
 		t.Errorf("sends failed for %s, want 1.5s", got)
