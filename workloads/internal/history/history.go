@@ -20,6 +20,9 @@ const (
 	// Resolution is the shortest wait that is recorded, and the time between two reports of a path.
 	// A distributed run hears from its generators no more often.
 	Resolution = 100 * time.Millisecond
+	// StallLimit separates a stall from latency. A RocketMQ broker draws the same line: it calls
+	// itself busy when a write has taken osPageCacheBusyTimeOutMills, which is 1000.
+	StallLimit = time.Second
 	// UpdateInterval is how long a span may last before it is reported without its end. It is the
 	// default interval of the timeline, which is what a killed run loses anyway.
 	UpdateInterval = time.Second

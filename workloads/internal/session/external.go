@@ -161,7 +161,7 @@ func (t external) loadTarget(cluster profiles.Cluster) load.Target {
 		described.Faults = faultInjector{Cluster: cluster, mustRestore: true}
 	}
 	if cfg.Profile.System.HasNameServers() {
-		described.NodeStates = nodeStates(cluster, cfg.Record.Nodes)
+		described.NodeStates = nodeStates(cluster, cfg.Record.Nodes, cfg.brokerResponds)
 	}
 	return described
 }

@@ -138,8 +138,11 @@ func controllersOf(brokers []results.Node) (all []results.Node) {
 	return all
 }
 
-// nodeStates returns a query for the current state of the described nodes.
-func nodeStates(cluster profiles.Cluster, described []results.Node) func(context.Context) []results.NodeState {
+// nodeStates returns a query for the current state of the described nodes. responds asks a broker that is not
+// registered, because a name server that has restarted or stalled forgets brokers that are up.
+func nodeStates(
+	cluster profiles.Cluster, described []results.Node, responds func(ctx context.Context, address string) bool,
+) func(context.Context) []results.NodeState {
 	return func(ctx context.Context) (states []results.NodeState) {
 		roles, err := cluster.Roles(ctx) // with an error, some roles stay unknown
 		running := cluster.Nodes()
@@ -165,13 +168,29 @@ func nodeStates(cluster profiles.Cluster, described []results.Node) func(context
 			case node.IsDown():
 				state.Up = new(false)
 			case err == nil && node.Role == profiles.RoleBroker: // without a process to look at, its role shows that it is up
-				state.Up = new(state.Role != "" || isComplete)
+				state.Up = new(state.Role != "" || isComplete || responds(ctx, node.Address))
 			}
 			states = append(states, state)
 		}
 
 		return states
 	}
+}
+
+// brokerResponds reports whether a broker of RocketMQ answers a query within a second, which spares the
+// other nodes a long wait for their states.
+func (c *Config) brokerResponds(ctx context.Context, address string) bool {
+	if !c.Profile.System.HasNameServers() {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+
+	client := wire.NewInspector(c.Access.Admin)
+	defer client.Close()
+	_, err := client.LogEnd(ctx, address)
+	return err == nil
 }
 
 // BrokerState is what the name servers and the masters report at one moment.

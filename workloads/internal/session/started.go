@@ -127,7 +127,10 @@ func (t *started) settingsOf(running inforce.Cluster) inforce.Target {
 }
 
 func (t *started) loadTarget(cluster profiles.Cluster) load.Target {
-	return load.Target{Faults: faultInjector{Cluster: cluster}, NodeStates: nodeStates(cluster, t.cfg.Record.Nodes)}
+	return load.Target{
+		Faults:     faultInjector{Cluster: cluster},
+		NodeStates: nodeStates(cluster, t.cfg.Record.Nodes, t.cfg.brokerResponds),
+	}
 }
 
 func (t *started) unprofiledNodes(cluster profiles.Cluster) (names []string) {

@@ -8,9 +8,7 @@ import (
 )
 
 const (
-	// stallLimit separates a stall from latency. A RocketMQ broker draws the same line: it calls
-	// itself busy when a write has taken osPageCacheBusyTimeOutMills, which is 1000.
-	stallLimit = time.Second
+	stallLimit = history.StallLimit
 	// timerStallLimit adds two ticks of a broker's timer (timerPrecisionMs is 1000), because the broker
 	// rounds the due time to one, and dequeues the message in the next.
 	timerStallLimit = stallLimit + 2*time.Second
@@ -104,6 +102,7 @@ func (f *Finder) relateToFaults(g gap) (followsFault, isAtFault bool) {
 
 		switch {
 		case event.Kind == history.GroupStep, event.IsOffPath, !isOfBroker:
+		case event.Kind == history.Unrouted && g.span.Failed == 0: // a read-only broker makes nobody wait
 		case silence.overlaps(period{event.NotBefore, event.From}):
 			followsFault = true
 			isAtFault = isAtFault || g.from-event.From < stallLimit

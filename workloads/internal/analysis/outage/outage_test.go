@@ -245,3 +245,38 @@ func TestCappedHistoryHasNoTotals(t *testing.T) {
 		t.Errorf("totals %v, gaps %v", run.OutageTotals, run.Faults[0].Gap)
 	}
 }
+
+func TestUnusedPathHasNoGap(t *testing.T) {
+	t.Parallel()
+
+	for want, onReturn := range map[string]func(*send){
+		"a 4.0+2.0, a 40.0+3.0": reject(40*sec, 43*sec),
+		"a 4.0+2.0":             func(s *send) { s.ended += 200 * ms },
+	} {
+		f := newTestFinder()
+		play(f, 10*ms, func(s *send) {
+			reject(4*sec, 6*sec)(s)
+			if s.isToA(6*sec, 40*sec) {
+				s.Broker = "b"
+			} else if s.isToA(40*sec, 43*sec) {
+				onReturn(s)
+			}
+		})
+		if got := describe(f.All()); got != want {
+			t.Errorf("the outages are %q, want %q", got, want)
+		}
+	}
+}
+
+func TestGapGoesOnDuringStall(t *testing.T) {
+	t.Parallel()
+
+	for stallEnd, want := range map[time.Duration]string{10 * sec: "a 4.0+10.0", 14 * sec: "a 4.0+4.0"} {
+		f := newTestFinder()
+		f.Add(&history.Entry{Spans: []history.Span{{State: history.Stalled, From: 8 * sec, To: stallEnd}}})
+		play(f, 10*ms, reject(4*sec, 14*sec))
+		if got := describe(f.All()); got != want {
+			t.Errorf("the outages are %q, want %q", got, want)
+		}
+	}
+}

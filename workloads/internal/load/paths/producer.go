@@ -39,6 +39,7 @@ type sendPath struct {
 	current    silence
 	reportedAt time.Duration // of current; 0 if it has not been reported
 	earlier    []silence     // in order
+	left       []silence     // that endIfLeft has ended since the last report
 	brief      silence       // the longest with a failure since the last report, among those too short for earlier
 }
 
@@ -68,12 +69,16 @@ func (p *Producer) AddResult(m *driver.Message, r *driver.Result, called, ended 
 		if m.Request {
 			called = ended
 		}
+		path := p.pathOf(r.Broker, called)
+		path.endIfLeft(called, p.lastAck, history.StallLimit)
+		path.addAck(called, ended, messages)
 		p.lastAck = max(p.lastAck, ended)
-		p.pathOf(r.Broker, called).addAck(called, ended, messages)
 	case r.Broker == "" && len(p.paths) > 0:
 		p.addUnnamedFailure(called, ended, messages)
 	default:
-		p.pathOf(r.Broker, called).addWork(called, ended, messages, 0)
+		path := p.pathOf(r.Broker, called)
+		path.endIfLeft(called, p.lastAck, idleAfter)
+		path.addWork(called, ended, messages, 0)
 	}
 }
 
@@ -122,6 +127,19 @@ func (p *Producer) addUnnamedFailure(called, ended time.Duration, messages int64
 func (p *sendPath) beginSilence(at time.Duration) {
 	p.reportedAt = 0
 	p.current = silence{Span: history.Span{Path: p.served.Path, From: history.Never, LastProgress: at, NextProgress: history.Never}}
+}
+
+// endIfLeft ends the current silence before a send, if the producer has used only other brokers for some time
+// since its last work. Otherwise the span would cover the time in which nobody used the path.
+func (p *sendPath) endIfLeft(called, lastAck, minAbsence time.Duration) {
+	if p.current.From == history.Never || min(called, lastAck)-p.current.To < minAbsence {
+		return
+	}
+
+	p.current.LastAck = lastAck
+	p.current.isNews = p.current.isNews || p.reportedAt > 0
+	p.left = append(p.left, p.current)
+	p.beginSilence(called)
 }
 
 // silencesSince yields the silences that had not ended at a time, the latest first.
@@ -211,6 +229,11 @@ func (p *Producer) Take(out []history.Span, now time.Duration, isLast bool) []hi
 			out = path.earlier[i].appendNews(out)
 		}
 		path.earlier = slices.DeleteFunc(path.earlier, func(s silence) bool { return s.NextProgress < now-p.keepFor })
+
+		for i := range path.left {
+			out = path.left[i].appendNews(out)
+		}
+		path.left = nil
 
 		out = path.brief.appendNews(out)
 		path.brief = silence{}
