@@ -79,7 +79,7 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 // outageTable lists the outages of a run, the worst first.
 func outageTable(l locale.Language, run *results.Run) *doc.Table {
 	table := &doc.Table{
-		Caption:     l.Sprintf("Outages"),
+		Caption:     l.Sprintf("Each outage"),
 		TextColumns: 3,
 		Head:        l.Headings("Outage for", "Where", "Events", "At", "Duration", "Missing"),
 	}

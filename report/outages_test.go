@@ -59,7 +59,7 @@ func TestAvailabilityChart(t *testing.T) {
 		rec.Points[i].Received = map[string]int64{"fulfilment": 1}
 	}
 	report := newRunReport(locale.English, rec)
-	if first := newDocument(report).Charts[0]; first != "availability" {
+	if first := newDocument(report).KeyChart; first != "availability" {
 		t.Errorf("the first chart is %s", first)
 	}
 

@@ -135,8 +135,8 @@ func newDocument(g runReport) *doc.Document {
 		Footer:     l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}
 
-	if len(run.Outages) > 0 && lead.charts[0] != "availability" {
-		document.Charts = slices.Concat(lead.charts[:1], []string{"availability"}, lead.charts[1:])
+	if len(run.Outages) > 0 {
+		document.KeyChart = "availability"
 	}
 	if present.ReportsOutages(run) {
 		document.Reasons = slices.Insert(document.Reasons, min(1, len(document.Reasons)), present.OutageClient(l, run))

@@ -145,6 +145,7 @@ type Document struct {
 	Headlines  []Headline
 	Findings   []Note // why the cluster was slow, the most important first
 	Conditions Conditions
+	KeyChart   string   // the name of a chart that directly follows the headlines; may be empty
 	Charts     []string // names; the header shows the first two that exist, and no section then repeats those
 	Footer     string   // mentions the other files in the page's directory
 	Sections   []Section

@@ -152,7 +152,7 @@ type page struct {
 	CSS        template.CSS
 	Script     template.JS
 	ScriptHash string                   // the hash of Script
-	Figures    map[string][]inlineChart // by the ID of their section; "" is the header
+	Figures    map[string][]inlineChart // by the ID of their section; "" is the header, and "key" has Document.KeyChart
 }
 
 // ShownSections returns the sections that have something to say.
@@ -232,7 +232,7 @@ func inlineCharts(v *Document, charts []*chart.Chart) map[string][]inlineChart {
 		unplaced[c.Name] = c
 	}
 
-	for _, s := range append([]Section{{Charts: v.Charts}}, v.Sections...) {
+	for _, s := range append([]Section{{ID: "key", Charts: []string{v.KeyChart}}, {Charts: v.Charts}}, v.Sections...) {
 		names := slices.DeleteFunc(slices.Clone(s.Charts), func(name string) bool { return unplaced[name] == nil })
 		isHeader := s.ID == ""
 		if isHeader {
