@@ -8,11 +8,11 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
 )
 
 const (
-	// A member is saturated from this utilization on, if its messages wait for minConsumerWait and for twice their processing time.
-	saturation      = 0.7
+	// A saturated member is a finding if its messages wait for minConsumerWait and for twice their processing time.
 	minConsumerWait = 20 * millisecond
 	// outlierFactor is how far a slow member or a hot queue is above the others.
 	outlierFactor = 2
@@ -90,7 +90,7 @@ func (g *groupLoad) saturatesThreads(times results.DeliveryTimes, threads int) b
 
 	// With more work than time, the queue grows for as long as the phase lasts, however short it still is.
 	hasLongQueue := wait >= 2*ratio(times.Processing, times.Count)
-	return wait >= minConsumerWait && (utilization >= 1 || (utilization >= saturation && hasLongQueue))
+	return wait >= minConsumerWait && (utilization >= 1 || (history.AreSaturated(utilization, 1) && hasLongQueue))
 }
 
 // explainBacklog says why the busiest member or queue could not keep up, if it could not.
