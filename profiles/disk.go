@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 )
 
 // maxDiskRatio is how full a disk may be before a broker rejects writes (Java's
@@ -42,8 +43,8 @@ func checkDiskUsage(dir string, total, free, usable, block uint64) error {
 	}
 
 	return i18n.CodedErrorf("disk.full", "the disk of %s is full (%.0f%% used, %d MB free; brokers reject writes above %.0f%%): "+
-		"free space, or put the data elsewhere with --data or TMPDIR",
-		dir, share*100, usable*block>>20, maxDiskRatio*100)
+		"free space, or put the data elsewhere with %s or TMPDIR",
+		dir, share*100, usable*block>>20, maxDiskRatio*100, option.Data)
 }
 
 // Intervals between two checks of the disks. A request for its runtime statistics costs a Java broker up to 60 ms of CPU
@@ -129,8 +130,8 @@ func (c *externalCluster) checkDisks(ctx context.Context, limit int) (DiskCheck,
 		case used > float64(limit):
 			return DiskCheck{}, i18n.CodedErrorf("disk.aboveLimit",
 				"the disk of %s is %.0f%% full, and the limit is %d%%, because from 85%% on brokers "+
-					"delete messages early: free space, or allow more, for example with --set maxDisk=90%%",
-				g.Name, used, limit)
+					"delete messages early: free space, or allow more, for example with %s maxDisk=90%%",
+				g.Name, used, limit, option.Set)
 		default:
 			untilLimit = min(untilLimit, (float64(limit)-used)/100*capacity/maxFillRate)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/target"
 )
@@ -82,10 +83,10 @@ func (k externalKind) checkLocation() error {
 	p := k.profile
 	switch {
 	case !p.System.HasNameServers() && len(p.Endpoints) == 0:
-		return i18n.Errorf("profile %s needs the address of a broker: add --endpoint HOST:PORT", p.Name)
+		return i18n.Errorf("profile %s needs the address of a broker: add %s HOST:PORT", p.Name, option.Endpoint)
 	case !p.NamesNameServers() && len(p.Endpoints) == 0:
 		return i18n.Errorf("profile %s needs the address of a name server or a proxy: "+
-			"add --namesrv HOST:PORT or --endpoint HOST:PORT", p.Name)
+			"add %s HOST:PORT or %s HOST:PORT", p.Name, option.Namesrv, option.Endpoint)
 	}
 	return nil
 }
@@ -126,11 +127,11 @@ func (k externalKind) start(ctx context.Context, opt Options) (Cluster, error) {
 	}
 
 	if len(opt.Overrides) > 0 {
-		return nil, i18n.Errorf("the settings of a broker in an external cluster cannot be changed: leave out --set broker.…")
+		return nil, i18n.Errorf("the settings of a broker in an external cluster cannot be changed: leave out %s broker.…", option.Set)
 	}
 	if len(p.NameServers)+len(p.Endpoints) == 0 {
-		return nil, i18n.Errorf("an external cluster needs the address of its name server or proxy: " +
-			"give --namesrv HOST:PORT or --endpoint HOST:PORT, or a profile file with kind external and one of them")
+		return nil, i18n.Errorf("an external cluster needs the address of its name server or proxy: "+
+			"give %s HOST:PORT or %s HOST:PORT, or a profile file with kind external and one of them", option.Namesrv, option.Endpoint)
 	}
 	if err := dialAny(ctx, p.NameServers...); err != nil {
 		return nil, i18n.Errorf("no name server is reachable; check the address and that it is up: %w", err)

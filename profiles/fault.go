@@ -195,7 +195,7 @@ func (p *Profile) checkFaultTarget(nameOrRole string) error {
 
 	if required := map[string]int{faults.Leader: 1, faults.Follower: 2}[role.Name]; required > 0 {
 		if topology.Controllers < required {
-			return i18n.Errorf("%s has %d controllers%s", p.Name, topology.Controllers, seeList)
+			return i18n.Errorf("%s has %d {controller|controllers}%s", p.Name, topology.Controllers, seeList)
 		}
 		return nil
 	}

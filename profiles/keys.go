@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles/target"
 )
 
@@ -49,7 +50,7 @@ func (c targetClass) checkKey(path string, p *Profile) error {
 
 var (
 	anyTarget      = targetClass{i18n.None, func(*Profile) bool { return true }}
-	externalTarget = targetClass{i18n.Sprintf("external clusters (--profile external)"),
+	externalTarget = targetClass{i18n.Sprintf("external clusters (%s external)", option.Profile),
 		func(p *Profile) bool { return !p.StartsNodes() }}
 	rocketMQTarget = targetClass{i18n.Plain("RocketMQ"), (*Profile).IsRocketMQ}
 	startedTarget  = targetClass{i18n.Sprintf("clusters that rmqbench starts"), (*Profile).StartsNodes}

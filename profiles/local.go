@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/internal/secret"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/internal/chaos"
@@ -260,7 +261,8 @@ func (c *localCluster) createTempDir() (err error) {
 	}
 	if err != nil {
 		return target.UsageError(
-			i18n.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or --data to a writable directory", err))
+			i18n.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or %s to a writable directory",
+				err, option.Data))
 	}
 
 	c.opt.Data = c.tempDir

@@ -17,6 +17,7 @@ import (
 	"rmqbench/internal/child"
 	"rmqbench/internal/i18n"
 	"rmqbench/internal/kubectl"
+	"rmqbench/internal/option"
 	"rmqbench/internal/secret"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/internal/proc"
@@ -39,7 +40,7 @@ type Operation struct {
 }
 
 // ErrPodFaultsNotAllowed is returned for a fault of a pod without the user's consent.
-var ErrPodFaultsNotAllowed = i18n.Errorf("the workload's faults delete pods: add --allow-pod-faults if that is intended")
+var ErrPodFaultsNotAllowed = i18n.Errorf("the workload's faults delete pods: add %s if that is intended", option.AllowPodFaults)
 
 // LocalOperator is the Operator on this machine. Whatever it is asked, it runs only the commands of its profile, and
 // deletes only pods within the selector. It is safe for concurrent use.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/internal/secret"
 	"rmqbench/internal/strictyaml"
 	"rmqbench/profiles/faults"
@@ -27,7 +28,7 @@ func parse(name string, text []byte) (*Profile, error) {
 
 	keys := strictyaml.TopKeys(text)
 	if slices.Contains(keys, "producerRate") || slices.Contains(keys, "phases") {
-		return nil, i18n.Errorf("%s is a workload, not a profile: name it without --profile", name)
+		return nil, i18n.Errorf("%s is a workload, not a profile: name it without %s", name, option.Profile)
 	}
 
 	if slices.Contains(keys, "driverClass") {

@@ -221,7 +221,7 @@ func (c *podCluster) awaitReplacement(deleted Node, want int) error {
 
 		ready := readyPeers(nodes, deleted)
 		if len(ready) < want {
-			return i18n.Errorf("%d of %d pods are ready", len(ready), want), nil
+			return i18n.Errorf("%d of %d {pod|pods} {1,2:is|are} ready", len(ready), want), nil
 		}
 
 		for _, n := range ready { // without a readiness probe, a pod is ready before it listens

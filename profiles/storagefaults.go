@@ -96,7 +96,7 @@ func (c *localCluster) corruptFiles(effect *Effect, slot *nodeSlot) error {
 	done, err := slot.sandbox.Corrupt(slot.Dir, cmp.Or(effect.Fault.Files, slot.launch.CommitLog), effect.Fault.Damage)
 	const maxListed = 8
 	if len(done) > maxListed {
-		done = append(done[:maxListed], i18n.Sprintf("damaged %d more files", len(done)-maxListed))
+		done = append(done[:maxListed], i18n.Sprintf("damaged %d more {file|files}", len(done)-maxListed))
 	}
 	effect.damage.Store(&done)
 

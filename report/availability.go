@@ -30,7 +30,7 @@ func (g runReport) availabilityChart() *chart.Chart {
 
 	title := l.Sprintf("Availability")
 	if len(rows) > maxAvailabilityRows {
-		title = l.Sprintf("Availability: %d of %d brokers and groups", maxAvailabilityRows, len(rows))
+		title = l.Sprintf("Availability: %d of %d {broker|brokers} and groups", maxAvailabilityRows, len(rows))
 		slices.SortStableFunc(rows, func(a, b availabilityRow) int { return len(b.outages) - len(a.outages) })
 		rows = rows[:maxAvailabilityRows]
 	}

@@ -139,7 +139,8 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 	}
 
 	if len(shown) < len(d.Breakdown) {
-		section.Caveats = append(section.Caveats, l.Sprintf("Of %d combinations of phase and broker, %d are shown: the slowest ones, "+
+		section.Caveats = append(section.Caveats, l.Sprintf("Of %d {combination|combinations} of phase and broker, "+
+			"%d are shown: the slowest ones, "+
 			"and the median broker of their phases. The HTML page also lists all of them.",
 			len(d.Breakdown), len(shown)))
 

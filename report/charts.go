@@ -101,7 +101,7 @@ func (c namedCurves) sortByDeparture(names []string) {
 
 // rangeOfOthers returns two series: the maximum and the minimum of the named curves.
 func (g runReport) rangeOfOthers(curves namedCurves, others []string) []chart.Series {
-	upper := chart.Series{Label: g.Lang.Sprintf("%d others, max / min", len(others)), Style: chart.Reference}
+	upper := chart.Series{Label: g.Lang.Sprintf("%d {other|others}, max / min", len(others)), Style: chart.Reference}
 	lower := chart.Series{Style: chart.Reference}
 	for i, column := range g.Columns {
 		low, high := chart.Gap, chart.Gap
@@ -339,7 +339,7 @@ func (g runReport) rateChart() *chart.Chart {
 	l := g.Lang
 	received := l.Sprintf("received")
 	if groups := len(g.Run.Ledger.Groups); groups > 1 { // each gets its own copy, so more can be received than was sent
-		received = l.Lower(l.Sprintf("Received by %d groups", groups))
+		received = l.Lower(l.Sprintf("Received by %d {group|groups}", groups))
 	}
 
 	return g.withConsumerOutages(

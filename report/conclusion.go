@@ -119,7 +119,7 @@ func outageHeadline(l locale.Language, run *results.Run, label, clients string) 
 		count = max(count, run.OutageTotals[clients].Count)
 	}
 	if count > 1 {
-		h.Note = l.Sprintf("longest of %d outages: %s", count, h.Note)
+		h.Note = l.Sprintf("longest of %d {outage|outages}: %s", count, h.Note)
 	}
 
 	if share, ok := clusterShare(run, *o); ok && !o.Open {
@@ -177,7 +177,7 @@ func rewindConclusion(l locale.Language, run *results.Run) Conclusion {
 			{
 				Label: l.Sprintf("Queues rewound exactly"),
 				Value: l.Sprintf("%d of %d", sum.Exact, sum.Queues),
-				Note:  l.Sprintf("%s of %s messages replayed", locale.Count(sum.Replayed), locale.Count(sum.Expected)),
+				Note:  l.Sprintf("%s of %s {message|messages} replayed", locale.Count(sum.Replayed), locale.Count(sum.Expected)),
 				Bad:   sum.Exact < sum.Queues || sum.Replayed < sum.Expected,
 			},
 			{

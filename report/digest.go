@@ -41,18 +41,18 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	essential = slices.Concat(run.ExplainSendErrors(), run.ExplainNegativeTimes(), essential)
 	digest.Notes(doc.Essential, doc.Essential, l.Sentences(essential)...)
 	addFindings(digest, rec)
-	digest.Table(l.Sprintf("Phases"), phaseRows(l, run))
-	digest.Table(l.Sprintf("Steps of the chain"), stepRows(l, run).Ranked(doc.Explanation))
-	digest.Table(l.Sprintf("Watched groups"), watchedRows(l, run))
-	digest.Table(l.Sprintf("Outages"), outageTable(l, run).Ranked(doc.Explanation))
-	digest.Table(l.Sprintf("Faults"), faultRows(l, run))
+	digest.Table(l.Noun("Phase", "Phases"), phaseRows(l, run))
+	digest.Table(l.Noun("Step of the chain", "Steps of the chain"), stepRows(l, run).Ranked(doc.Explanation))
+	digest.Table(l.Noun("Watched group", "Watched groups"), watchedRows(l, run))
+	digest.Table(l.Noun("Outage", "Outages"), outageTable(l, run).Ranked(doc.Explanation))
+	digest.Table(l.Noun("Fault", "Faults"), faultRows(l, run))
 
 	for i := range reasons { // those of a valid run need no advice here
 		reasons[i] = reasons[i].Problem()
 	}
 
 	digest.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
-	digest.Block(l.Sprintf("Ledger"), true)
+	digest.Block(l.Noun("Ledger", "Ledger"), true)
 	digest.Lines(doc.Always, ledgerLines(rec, o)...)
 	return digest.End(footer...)
 }
@@ -203,7 +203,7 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 	switch {
 	case len(ledger.Groups) > 1: // each group gets its own copy, so more can be received than was sent
 		lines = append(wrapLedger(sends),
-			tty.Wrap(l.Sprintf("Deliveries, summed over %d groups: %s", len(ledger.Groups), deliveries), o.Columns())...)
+			tty.Wrap(l.Sprintf("Deliveries, summed over %d {group|groups}: %s", len(ledger.Groups), deliveries), o.Columns())...)
 	case knowsExpected(rec) && ledger.Groups[0].Expected > ledger.Sent: // only a broadcast makes one group expect more
 		lines = append(wrapLedger(sends),
 			tty.Wrap(l.Sprintf("Deliveries, summed over the group's members: %s", deliveries), o.Columns())...)
@@ -298,7 +298,7 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	essential, reasons := splitEssential(reasons)
 	digest.Notes(doc.Essential, doc.Essential, mergeReasons(l, append(worst.Run.ExplainSendErrors(), essential...))...)
 	addFindings(digest, recs...)
-	digest.Table(l.Sprintf("Runs"), runs)
+	digest.Table(l.Noun("Run", "Runs"), runs)
 	digest.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
 	return digest.End(footer...)
 }
@@ -313,7 +313,7 @@ func seriesVerdict(l locale.Language, recs []*results.Record, planned int) Verdi
 
 	worst := WorstRun(recs)
 	verdict := VerdictOf(&worst.Run, l)
-	count := l.Sprintf("%d of %d runs passed.", passed, planned)
+	count := l.Sprintf("%d of %d {run|runs} passed.", passed, planned)
 	switch {
 	case verdict.Style != results.Valid:
 		verdict.Sentence = l.Sprintf("%s Run %s: %s", count, locale.Clean(filepath.Base(worst.Dir)), verdict.Sentence)
@@ -336,11 +336,11 @@ func seriesThresholds(l locale.Language, recs []*results.Record, result results.
 	for _, t := range present.SumThresholds(recs) {
 		switch {
 		case t.Failures > 0:
-			table.AddThreshold(l, t.Threshold, true, l.Sprintf("in %d of %d runs", t.Failures, len(recs)))
+			table.AddThreshold(l, t.Threshold, true, l.Sprintf("in %d of %d {run|runs}", t.Failures, len(recs)))
 		case result.IsRepeatable():
 		case !t.Passed:
 			isValid := t.Result() == results.ResultInconclusive
-			table.AddThreshold(l, t.Threshold, isValid, l.Sprintf("in %d of %d runs", t.Runs-t.Passes, len(recs)))
+			table.AddThreshold(l, t.Threshold, isValid, l.Sprintf("in %d of %d {run|runs}", t.Runs-t.Passes, len(recs)))
 		default:
 			table.AddThreshold(l, t.Threshold, true, "")
 		}

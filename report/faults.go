@@ -180,7 +180,7 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 		text = append(text, l.Sprintf("1 message was acknowledged before the fault and missing afterwards."))
 	default:
 		text = append(text,
-			l.Sprintf("%s messages were acknowledged before the fault and missing afterwards.", locale.Count(missing)))
+			l.Sprintf("%s {message was|messages were} acknowledged before the fault and missing afterwards.", locale.Count(missing)))
 	}
 
 	return append([]string{l.Paragraph(text...)}, l.Sentences(f.Notes)...)

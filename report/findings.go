@@ -42,7 +42,7 @@ func addFindings(d *doc.Digest, recs ...*results.Record) {
 
 		notes = present.Findings(l, all)
 		for i := range notes {
-			notes[i].Title += " · " + l.Sprintf("in %d of %d runs", runs[key(all[i])], len(recs))
+			notes[i].Title += " · " + l.Sprintf("in %d of %d {run|runs}", runs[key(all[i])], len(recs))
 		}
 	}
 

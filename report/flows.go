@@ -224,7 +224,7 @@ func flowConclusion(l locale.Language, run *results.Run) Conclusion {
 
 	// Each group counts its own flows, so more can be offered than was sent.
 	if groups := len(groupOperations(phase, results.OpFlow)); groups > 1 {
-		completed.Note = l.Sprintf("%s; summed over %d groups", completed.Note, groups)
+		completed.Note = l.Sprintf("%s; summed over %d {group|groups}", completed.Note, groups)
 	}
 	c.Headlines = append(c.Headlines, completed)
 

@@ -149,7 +149,7 @@ func LedgerSoFar(l locale.Language, counts map[string]int64, groups int) doc.Tab
 	for _, r := range append(ledgerRows(l), ledgerRow{name: l.Sprintf("Not received yet"), metric: "outstanding"}) {
 		if n, ok := counts[r.metric]; ok && (n > 0 || !r.violation) {
 			if r.metric == "received" && groups > 1 {
-				r.name = l.Sprintf("Received by %d groups", groups)
+				r.name = l.Sprintf("Received by %d {group|groups}", groups)
 			}
 			t.AddIf(r.violation, r.name, doc.Count(n))
 		}
@@ -164,7 +164,8 @@ func consistencyTable(l locale.Language, run *results.Run) doc.Table {
 	table := doc.Table{Caption: l.Sprintf("Consistency checks"), TextColumns: 1, Head: l.Headings("", "Count", "Meaning")}
 	for _, c := range []struct{ check, name, meaning, needs string }{
 		{results.KindOffsetMismatch, l.Sprintf("Offset mismatches"),
-			l.Sprintf("received at a different offset than was acknowledged; %s deliveries compared", locale.Count(sum.OffsetsCompared)),
+			l.Sprintf("received at a different offset than was acknowledged; %s {delivery|deliveries} compared",
+				locale.Count(sum.OffsetsCompared)),
 			l.Sprintf("needs consumers, and acknowledgements with an offset")},
 		{results.KindOffsetConflict, l.Sprintf("Offset conflicts"), l.Sprintf("offsets that held two different messages"),
 			l.Sprintf("needs consumers, or acknowledgements with an offset")},

@@ -225,7 +225,7 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 	}
 	if n := run.Environment.Cores; n > 0 && calibration.Cores > 0 && n != calibration.Cores {
 		section.Caveats = append(section.Caveats,
-			l.Sprintf("The limits were measured with %d cores, the run had %d: measure them again with `rmqbench calibrate`.",
+			l.Sprintf("The limits were measured with %d {core|cores}, the run had %d: measure them again with `rmqbench calibrate`.",
 				calibration.Cores, n))
 	}
 

@@ -34,7 +34,7 @@ func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence
 	if len(all) == 1 {
 		return t, l.Sprintf("The threshold passed."), false
 	}
-	return t, l.Sprintf("All %d thresholds passed.", len(all)), false
+	return t, l.Sprintf("All %d {threshold|thresholds} passed.", len(all)), false
 }
 
 // thresholdsSection lists all thresholds on the HTML page, whose header shows only the failures.
@@ -54,7 +54,7 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 
 	var load string
 	if phase, send := present.BusiestPhase(run); send != nil && run.Ledger.Sent > 0 {
-		load = l.Sprintf("%s messages, %s in the busiest phase", locale.Count(run.Ledger.Sent),
+		load = l.Sprintf("%s {message|messages}, %s in the busiest phase", locale.Count(run.Ledger.Sent),
 			locale.Rate(present.OfferedRate(phase, send)))
 	}
 
@@ -199,7 +199,7 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	}
 
 	if sum.Unknown > 0 { // "unknown" alone would seem to contradict the number of lost messages
-		headline.Note += " · " + l.Sprintf("%s sends without a response", locale.Count(sum.Unknown))
+		headline.Note += " · " + l.Sprintf("%s {send|sends} without a response", locale.Count(sum.Unknown))
 	}
 
 	return headline

@@ -133,7 +133,7 @@ func OpenArchive(file, into string) (*Record, error) {
 		return nil, i18n.Errorf("%s: %w", file, err)
 	}
 	if len(u.runs) != 1 {
-		return nil, i18n.Errorf("%s: %w: it holds %d files %s, not one", file, ErrArchive, len(u.runs), RunFile)
+		return nil, i18n.Errorf("%s: %w: it holds %d {file|files} %s, not one", file, ErrArchive, len(u.runs), RunFile)
 	}
 
 	r, err := Open(filepath.Join(into, filepath.FromSlash(u.runs[0])))

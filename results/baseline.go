@@ -365,7 +365,7 @@ func (b *Baseline) check() error {
 		case m.Better != Lower.String() && m.Better != Higher.String():
 			return i18n.Errorf("%s: better is %q, wanted lower or higher", m.Name, m.Better)
 		case len(m.Values) != len(b.Runs):
-			return i18n.Errorf("%s has %d values for %d runs", m.Name, len(m.Values), len(b.Runs))
+			return i18n.Errorf("%s has %d {value|values} for %d {run|runs}", m.Name, len(m.Values), len(b.Runs))
 		case m.MinEffect < 0 || m.MinEffect > 1: // 30 probably means 30%, and would hide any change
 			return i18n.Errorf("%s: minEffect is %v; want a share such as 0.1", m.Name, m.MinEffect)
 		}

@@ -46,7 +46,7 @@ func (b *balance) reportOnce(m i18n.Message) {
 
 func (b *balance) checkLedger(l *Ledger) {
 	if n := l.Acked + l.Failed + l.Unknown + l.RolledBack; n != l.Sent {
-		b.reportOnce(i18n.Coded("imbalance.sent", "the ledger has %d sent messages, but %d outcomes", l.Sent, n))
+		b.reportOnce(i18n.Coded("imbalance.sent", "the ledger has %d sent messages, but %d {outcome|outcomes}", l.Sent, n))
 	}
 
 	sums := map[string]int64{KindLost: l.LostUnsubscribed}
@@ -55,7 +55,7 @@ func (b *balance) checkLedger(l *Ledger) {
 	for _, g := range l.Groups {
 		if in, out := g.Expected+g.Unacknowledged+g.Unretried, g.Received+g.Lost+g.Left+g.Skipped; g.Expected >= 0 && in != out {
 			b.reportOnce(i18n.Coded("imbalance.group",
-				"consumer group %s has %d messages to account for, but %d were received, lost, left or skipped", g.Name, in, out))
+				"consumer group %s has %d {message|messages} to account for, but %d were received, lost, left or skipped", g.Name, in, out))
 		}
 		for name, n := range g.counts() {
 			sums[name] += n
@@ -110,7 +110,8 @@ func (b *balance) checkMatches(r *Run) {
 		}
 
 		if answered := group.Matches.Requests - group.Matches.NoResult; answered != flows {
-			b.reportOnce(i18n.Coded("imbalance.matches", "consumer group %s has results for %d requests, but the phases have %d flows",
+			b.reportOnce(i18n.Coded("imbalance.matches", "consumer group %s has results for %d {request|requests}, "+
+				"but the phases have %d {flow|flows}",
 				group.Name, answered, flows))
 		}
 	}
@@ -137,7 +138,7 @@ func (b *balance) checkOutcomes(r *Run) {
 	}
 	for _, name := range sortedKeys(inLedger) {
 		if b.complete && inLedger[name] != inPhases[name] {
-			b.reportOnce(i18n.Coded("imbalance.outcomes", "%s is %d in the ledger, but the phases have %d such sends", name,
+			b.reportOnce(i18n.Coded("imbalance.outcomes", "%s is %d in the ledger, but the phases have %d such {send|sends}", name,
 				inLedger[name], inPhases[name]))
 		}
 	}
@@ -147,7 +148,8 @@ func (b *balance) checkOperation(p *Phase, o *Operation) {
 	switch o.Name {
 	case OpSend:
 		if n := o.Count + o.Failures() + o.OneWay; b.complete && n != o.Planned {
-			b.reportOnce(i18n.Coded("imbalance.planned", "%s is %d, but %d messages have an outcome", o.countName(p, "planned"),
+			b.reportOnce(i18n.Coded("imbalance.planned", "%s is %d, but %d {message has|messages have} an outcome",
+				o.countName(p, "planned"),
 				o.Planned, n))
 		}
 	case OpReceive:
@@ -159,7 +161,8 @@ func (b *balance) checkOperation(p *Phase, o *Operation) {
 		}
 
 		if n != o.Count {
-			b.reportOnce(i18n.Coded("imbalance.histograms", "%s is %d, but %d latencies were recorded", o.countName(p, "count"),
+			b.reportOnce(i18n.Coded("imbalance.histograms", "%s is %d, but %d {latency was|latencies were} recorded",
+				o.countName(p, "count"),
 				o.Count, n))
 		}
 	}

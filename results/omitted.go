@@ -30,7 +30,8 @@ func (r *Run) ExplainNegativeTimes() (notes []i18n.Message) {
 	}
 
 	if negativeReceives > 0 {
-		notes = append(notes, i18n.Coded("latency.clockSkew", "%s of %s received messages have no end-to-end latency, "+
+		notes = append(notes, i18n.Coded("latency.clockSkew", "%s of %s received {message|messages} {1:has|have} no "+
+			"end-to-end latency, "+
 			"because the sender's clock is ahead by at least %s; the latencies of the others are too low by as much",
 			i18n.Count(negativeReceives), i18n.Count(received), i18n.Micros(skewMicros)).
 			Advise("advice.syncClocks", "synchronize the clocks of the machines"))

@@ -122,11 +122,11 @@ func (r *Run) ExplainSendErrors() []i18n.Message {
 	if i := slices.IndexFunc(r.Rejections, func(f Rejection) bool { return f.Name == kind }); i >= 0 {
 		reason = r.Rejections[i].describeReason()
 	} else if len(r.Rejections) > 0 { // the few responses that arrive in time often explain the timeouts
-		also = i18n.Coded("send.topRejection", "brokers rejected %s attempts with %s", i18n.Count(r.Rejections[0].Count),
+		also = i18n.Coded("send.topRejection", "brokers rejected %s {attempt|attempts} with %s", i18n.Count(r.Rejections[0].Count),
 			r.Rejections[0].describeReason())
 	} else if kind == "timeout" && r.Ledger.UnknownReceived > 0 {
 		also = i18n.Coded("send.storedLate",
-			"the brokers stored %s messages without responding in time, and a longer producer `timeout` may show why",
+			"the brokers stored %s {message|messages} without responding in time, and a longer producer `timeout` may show why",
 			i18n.Count(r.Ledger.UnknownReceived))
 	}
 

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 )
 
 // Names of the files in a run's directory.
@@ -55,7 +56,7 @@ func NewDir(id string) (string, error) { return newDir(DefaultRoot, id) }
 
 func newDir(root, id string) (string, error) {
 	if err := os.MkdirAll(root, 0o755); err != nil {
-		return "", i18n.Errorf("creating the directory for runs: %w; name a writable one with --out", err)
+		return "", i18n.Errorf("creating the directory for runs: %w; name a writable one with %s", err, option.Out)
 	}
 
 	for n := 1; ; n++ {
@@ -69,7 +70,7 @@ func newDir(root, id string) (string, error) {
 			return dir, nil
 		}
 		if !errors.Is(err, os.ErrExist) || n == 1000 {
-			return "", i18n.Errorf("creating the run's directory: %w; name a writable one with --out", err)
+			return "", i18n.Errorf("creating the run's directory: %w; name a writable one with %s", err, option.Out)
 		}
 	}
 }
@@ -93,17 +94,18 @@ type Writer struct {
 // not changed, except that an empty ID or Schema is filled in.
 func Create(dir string, run *Run) (*Writer, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, i18n.Errorf("creating the run's directory: %w; name a writable one with --out", err)
+		return nil, i18n.Errorf("creating the run's directory: %w; name a writable one with %s", err, option.Out)
 	}
 	if _, err := os.Stat(filepath.Join(dir, RunFile)); err == nil {
-		return nil, i18n.Errorf("directory %s already holds a run: choose another with --out", dir)
+		return nil, i18n.Errorf("directory %s already holds a run: choose another with %s", dir, option.Out)
 	}
 	if runs, _ := fs.Glob(os.DirFS(dir), "*/"+RunFile); len(runs) > 0 { // only fails on a bad pattern
 		return nil, i18n.Errorf("directory %s holds other runs, such as %s, which this one would hide: "+
-			"choose another with --out", dir, filepath.Dir(runs[0]))
+			"choose another with %s", dir, filepath.Dir(runs[0]), option.Out)
 	}
 	if name := conflictingFile(dir); name != "" {
-		return nil, i18n.Errorf("directory %s holds a file %s, which the run would overwrite: choose another with --out", dir, name)
+		return nil, i18n.Errorf("directory %s holds a file %s, which the run would overwrite: choose another with %s",
+			dir, name, option.Out)
 	}
 	if run.ID == "" {
 		run.ID = filepath.Base(dir)
@@ -112,7 +114,7 @@ func Create(dir string, run *Run) (*Writer, error) {
 	run.Schema = Schema
 	timeline, err := createExclusive(filepath.Join(dir, TimelineFile))
 	if err != nil {
-		return nil, i18n.Errorf("creating the timeline: %w; name a writable directory with --out", err)
+		return nil, i18n.Errorf("creating the timeline: %w; name a writable directory with %s", err, option.Out)
 	}
 
 	flock(timeline, unix.LOCK_EX) // see IsRunning

@@ -118,7 +118,7 @@ var importRules = []struct{ from, to string }{
 // Each group of patterns ends with a space, so that groups can be added.
 const (
 	// commonPackages may be imported by every package outside refbroker.
-	commonPackages = "internal/i18n internal/secret internal/setting internal/bug internal/child "
+	commonPackages = "internal/i18n internal/option internal/secret internal/setting internal/bug internal/child "
 
 	enginePackages      = "workloads workloads/driver ~/payload ~/random results "
 	observationPackages = "~/flow ~/ledger ~~/layout ~~/observation ~/history ~~/paths ~~/recorder "

@@ -57,7 +57,7 @@ func (p *Plan) Summary() i18n.Message {
 		top = i18n.Sprintf("not known")
 	}
 
-	b.Printf("In total %s messages%s, about %s of bodies, %s; peak %s; seed %d.\n",
+	b.Printf("In total %s {message|messages}%s, about %s of bodies, %s; peak %s; seed %d.\n",
 		format.Count(messages), closedLoops, format.Size(bytes), length, top, p.Seed)
 	b.Printf("The run is invalid when the generator is more than %s late (p99) or drops more than %g%% of the messages "+
 		"while it is late.\n",
@@ -202,7 +202,7 @@ func (a Arrivals) describe(length time.Duration) i18n.Message {
 
 	text := i18n.Plain(strings.Join(rates, ""))
 	if len(rates) > maxListedRates {
-		text = i18n.Sprintf("%s to %s in %d points, mean %s",
+		text = i18n.Sprintf("%s to %s in %d {point|points}, mean %s",
 			format.Rate(lowest), format.Rate(a.Peak()), len(a.Rate), format.Rate(a.Planned(length)/length.Seconds()))
 	}
 	if a.Process == Poisson {
@@ -298,7 +298,7 @@ func (g *Producer) traits() []i18n.Message {
 
 	add(g.Batch > 1, "batches of %d", g.Batch)
 	if a := g.AutoBatch; a != nil {
-		add(true, "batches of up to %s, %s or %d messages", a.Linger, format.Size(float64(a.Bytes)), a.Messages)
+		add(true, "batches of up to %s, %s or %d {message|messages}", a.Linger, format.Size(float64(a.Bytes)), a.Messages)
 	}
 
 	add(g.OneWay, "one-way")
@@ -331,7 +331,7 @@ func (q *Property) describe() i18n.Message {
 	if len(q.Values) == 1 {
 		return i18n.Plain(name + " " + i18n.Printable(q.Values[0].Name))
 	}
-	return i18n.Sprintf("%s of %d values", name, len(q.Values))
+	return i18n.Sprintf("%s of %d {value|values}", name, len(q.Values))
 }
 
 func (d Delay) describe() i18n.Message {
@@ -492,7 +492,7 @@ func formatRetries(n int) i18n.Message {
 	if n == 1 {
 		return i18n.Sprintf("1 retry")
 	}
-	return i18n.Sprintf("%d retries", n)
+	return i18n.Sprintf("%d {retry|retries}", n)
 }
 
 func describeFault(f *faults.Fault) i18n.Message {

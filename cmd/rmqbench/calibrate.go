@@ -102,7 +102,7 @@ const busyLoad = 0.5
 // warnIfBusy warns if the load average shows other work, which makes the measured limits too low.
 func (s *state) warnIfBusy(load float64) {
 	if load > busyLoad*float64(runtime.NumCPU()) {
-		s.logf("rmqbench: the machine was busy (load average %.1f on %d cores), so these limits are too low; calibrate "+
+		s.logf("rmqbench: the machine was busy (load average %.1f on %d {core|cores}), so these limits are too low; calibrate "+
 			"again when it is idle\n",
 			load, runtime.NumCPU())
 	}

@@ -158,6 +158,8 @@ func (s *sourceTexts) scanCall(call *ast.CallExpr, formatAt map[string]int) {
 		fallthrough
 	case (name == "plural" || name == "format.Plural") && isLiteral:
 		s.addFormat("%s "+last+"s", "%s "+last+"s", place)
+	case method == "Noun" && isLiteral:
+		s.addPhrase(last, place)
 	case method == "Term" && isLiteral:
 		s.addTerm(last, place)
 	case method == "Headings":
@@ -169,7 +171,7 @@ func (s *sourceTexts) scanCall(call *ast.CallExpr, formatAt map[string]int) {
 	case ok && i < len(call.Args):
 		format, isLiteral := stringLiteral(call.Args[i])
 		if isLiteral {
-			s.addFormat(format, format, place)
+			s.addFormat(i18n.CodeOf(format), format, place)
 		} else if arg := types.ExprString(call.Args[i]); strings.Contains(arg, `"`) && !strings.Contains(arg, "+ noun") {
 			s.t.Errorf("%s: the format must be a literal, so that it can be translated", place)
 		}

@@ -87,7 +87,8 @@ func (s *state) deriveWorkload(ctx context.Context, d *deriveFlags, f *runFlags,
 		return err
 	}
 
-	lines := []i18n.Message{i18n.Sprintf("Found %d messages from %s to %s, and sampled %d of them, with %d requests.",
+	lines := []i18n.Message{i18n.Sprintf("Found %d {message|messages} from %s to %s, and sampled %d of them, "+
+		"with %d {request|requests}.",
 		r.Messages, r.From.Local().Format(time.DateTime), r.To.Local().Format(time.DateTime), r.Sampled, r.Requests)}
 	for _, note := range r.Notes {
 		lines = append(lines, i18n.Sprintf("Note: %s", note))

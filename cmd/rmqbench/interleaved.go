@@ -236,7 +236,7 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []i18n.Message
 	}
 	if t.noisy > 0 {
 		notes = append(notes, i18n.Coded("compare.busyBetween",
-			"Before %d of %d runs, the machine stayed busy with other work for more than %s.", t.noisy, t.made, t.flags.coolDown))
+			"Before %d of %d {run|runs}, the machine stayed busy with other work for more than %s.", t.noisy, t.made, t.flags.coolDown))
 	}
 	return notes
 }

@@ -225,7 +225,7 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 		_, name, _ := strings.Cut(results.ID(time.Time{}, j.Plan.Name, j.Profile.Name), "-")
 		out = i18n.Sprintf("%s/<UTC time>-%s", results.DefaultRoot, name)
 	} else if f.repeat > 1 {
-		out = i18n.Sprintf("%s, one directory for each of %d runs", out, f.repeat)
+		out = i18n.Sprintf("%s, one directory for each of %d {run|runs}", out, f.repeat)
 	}
 
 	if f.json {

@@ -137,7 +137,7 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 	}
 
 	if failed > 0 {
-		return &exitError{code, i18n.Errorf("%d of %d workloads are not valid", failed, len(all))}
+		return &exitError{code, i18n.Errorf("%d of %d {workload|workloads} {1:is|are} not valid", failed, len(all))}
 	}
 	return nil
 }

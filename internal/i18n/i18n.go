@@ -58,16 +58,17 @@ func Term(text string) Message { return Message{Code: TermCode, Text: text} }
 var Verb = regexp.MustCompile(`%[-+# 0-9.]*(\[\d+\])?[a-zA-Z%]`)
 
 // Sprintf is fmt.Sprintf for a text that users read. The format must be a constant, without argument indexes
-// or "*". Arguments that are messages or errors are translated too.
-func Sprintf(format string, args ...any) Message { return Coded(format, format, args...) }
+// or "*". Arguments that are messages or errors are translated too. Words that depend on a count are written in both
+// forms, as in "%d {run|runs}"; see ChooseForms.
+func Sprintf(format string, args ...any) Message { return Coded(CodeOf(format), format, args...) }
 
 // Coded is Sprintf with a stable code, for a message that runs store or that code recognises. Its wording may
 // change, and stored runs are still translated; the number and order of its arguments may not. A code also gives
 // the same English words a second translation.
 func Coded(code, format string, args ...any) Message {
 	m := Message{Code: code, Text: fmt.Sprintf(format, args...)}
-	if singular := Agree(format, args); singular != format { // vet checks the callers only if format is also used unchanged
-		m.Text = fmt.Sprintf(singular, args...)
+	if chosen := ChooseForms(format, args); chosen != format { // vet checks the callers only if format is also used unchanged
+		m.Text = fmt.Sprintf(chosen, args...)
 	}
 
 	for _, verb := range Verb.FindAllString(format, -1) {
@@ -159,13 +160,13 @@ func Align(lines string) string {
 var wide = regexp.MustCompile(`[\p{Han}\x{3000}-\x{30FF}\x{FF01}-\x{FF60}]`)
 
 // Errorf is fmt.Errorf for an error that users read, with the rules of Sprintf. MessageOf returns its message.
-func Errorf(format string, args ...any) error { return CodedErrorf(format, format, args...) }
+func Errorf(format string, args ...any) error { return CodedErrorf(CodeOf(format), format, args...) }
 
 // CodedErrorf is Errorf with a stable code; see Coded.
 func CodedErrorf(code, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
-	if singular := Agree(format, args); singular != format {
-		err = fmt.Errorf(singular, args...)
+	if chosen := ChooseForms(format, args); chosen != format {
+		err = fmt.Errorf(chosen, args...)
 	}
 	return &formatError{err, code, format, args}
 }

@@ -1,80 +1,56 @@
 package i18n
 
 import (
+	"cmp"
 	"fmt"
-	"math"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
-// countedNouns are the things that messages count, in the singular. A list is needed because "is" and "ms" also end in s.
-const countedNouns = `arrival|attempt|broker|byte|cause|change|character|check|client|collection|column|combination|` +
-	`connection|consumer|controller|core|day|error|event|failure|fault|figure|file|finding|flow|generator|` +
-	`group|hour|interval|key|kind|level|line|master|member|message|metric|minute|node|note|offset|other|` +
-	`outage|outcome|phase|plot|pod|point|producer|put|queue|range|record|regression|replica|request|result|` +
-	`round|route|row|run|sample|second|send|slave|stall|step|thread|threshold|topic|update|value|variant|` +
-	`violation|warning|window|workload`
+// forms matches "{singular|plural}". Its groups are the numbers of the arguments that choose, if any, and the two forms.
+var forms = regexp.MustCompile(`\{(?:([\d,]+):)?([\w ]+)\|([\w ]+)\}`)
 
-var (
-	// countedPhrase matches what follows a number: adjectives, a plural, and the verb that belongs to it.
-	countedPhrase = regexp.MustCompile(`^( (?:(?:more|other|acknowledged|received|earlier|distinct|default|failed|key|watched|` +
-		`outage|consumer|producer|such) )*)(?:(` + countedNouns + `)s|(deliver|retr|cop|repl|latenc|propert)ies)\b` +
-		`( (?:are|were|have|do)\b)?`)
+// verbOrForms matches the parts of a format that ChooseForms reads.
+var verbOrForms = regexp.MustCompile(Verb.String() + "|" + forms.String())
 
-	// sharePhrase matches what follows the first number in "1 of 5 runs were".
-	sharePhrase = regexp.MustCompile(`^( of (?:the |its )?%[ds] (?:\w+ )?\w+s)( (?:are|were|have|do)\b)`)
-
-	singularVerbs = map[string]string{" are": " is", " were": " was", " have": " has", " do": " does"}
-)
-
-// Agree returns an English format in which the words after each argument that is 1 are in the singular: "%d messages were
-// lost" becomes "%d message was lost". Sprintf, Coded and Errorf apply it, so formats are written in the plural.
-func Agree(format string, args []any) string {
-	if !slices.ContainsFunc(args, mayBeOne) {
+// ChooseForms returns the format for fmt in which each "{singular|plural}" is replaced by one of its forms. The singular is
+// chosen if the preceding argument is printed as "1":
+//
+//	%d {message was|messages were} lost
+//
+// Words that depend on earlier arguments begin with the numbers of those arguments, of which any may be "1":
+//
+//	%d of %d {pod|pods} {1,2:is|are} ready
+//
+// A form consists of words and spaces. All other braces are ordinary text.
+func ChooseForms(format string, args []any) string {
+	if !strings.Contains(format, "|") {
 		return format
 	}
 
-	verbs := slices.DeleteFunc(Verb.FindAllStringIndex(format, -1), func(at []int) bool { return format[at[0]:at[1]] == "%%" })
-
-	// From the end, so that an edit does not move the verbs that are still to come.
-	for i, at := range slices.Backward(verbs) {
-		if i < len(args) && mayBeOne(args[i]) && fmt.Sprintf(format[at[0]:at[1]], args[i]) == "1" {
-			format = format[:at[1]] + AfterOne(format[at[1]:])
+	var seen int      // arguments so far
+	var ones []string // the numbers of those that are printed as "1"
+	return verbOrForms.ReplaceAllStringFunc(format, func(part string) string {
+		if groups := forms.FindStringSubmatch(part); groups != nil {
+			for number := range strings.SplitSeq(cmp.Or(groups[1], strconv.Itoa(seen)), ",") {
+				if slices.Contains(ones, number) {
+					return groups[2]
+				}
+			}
+			return groups[3]
 		}
-	}
-	return format
-}
 
-// AfterOne returns the text that follows a number, which begins with a space, in its form for the number 1.
-func AfterOne(text string) string {
-	if m := countedPhrase.FindStringSubmatch(text); m != nil {
-		noun := m[2]
-		if noun == "" {
-			noun = m[3] + "y"
+		if part != "%%" && seen < len(args) {
+			seen++
+			if fmt.Sprintf(part, args[seen-1]) == "1" {
+				ones = append(ones, strconv.Itoa(seen))
+			}
 		}
-		return m[1] + noun + singularVerbs[m[4]] + strings.TrimPrefix(text, m[0])
-	}
-
-	if m := sharePhrase.FindStringSubmatch(text); m != nil {
-		return m[1] + singularVerbs[m[2]] + strings.TrimPrefix(text, m[0])
-	}
-	return text
+		return part
+	})
 }
 
-// mayBeOne spares most messages the search for their verbs.
-func mayBeOne(arg any) bool {
-	switch arg := arg.(type) {
-	case Message:
-		return arg.Text == "1"
-	case string:
-		return arg == "1"
-	case float64:
-		return math.Round(arg) == 1
-	case int, int32, int64, uint32, uint64:
-		return slices.Contains(ones, arg)
-	}
-	return false
-}
-
-var ones = []any{1, int32(1), int64(1), uint32(1), uint64(1)}
+// CodeOf returns the code of the messages with a format, which is the format in the plural.
+func CodeOf(format string) string { return ChooseForms(format, nil) }

@@ -18,6 +18,7 @@ import (
 
 	"rmqbench/internal/child"
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 )
 
 // timeout bounds one call of Run, because kubectl waits forever for an API server that has gone silent.
@@ -119,5 +120,5 @@ func (c Client) Resolve(ctx context.Context) (Client, error) {
 	}
 
 	return c, i18n.Errorf(
-		"no Kubernetes cluster is selected: set KUBECONFIG, or name one of the kubeconfig's contexts with --context (%w)", err)
+		"no Kubernetes cluster is selected: set KUBECONFIG, or name one of the kubeconfig's contexts with %s (%w)", option.Context, err)
 }

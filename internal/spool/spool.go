@@ -13,7 +13,7 @@ import (
 
 // DescribeSkipped tells the reader of a live display that it has missed n intervals and notes.
 func DescribeSkipped(n int) i18n.Message {
-	return i18n.Sprintf("%d updates were skipped here, because the output was not read in time. "+
+	return i18n.Sprintf("%d {update was|updates were} skipped here, because the output was not read in time. "+
 		"The measurement was not affected.", n)
 }
 

@@ -97,7 +97,7 @@ func (e *Errors) Translatable() i18n.Message {
 	}
 
 	if n := len(e.List) + e.More; n != 1 {
-		b.Printf("%d errors in %s; nothing was started.", n, i18n.Printable(e.File))
+		b.Printf("%d {error|errors} in %s; nothing was started.", n, i18n.Printable(e.File))
 	} else {
 		b.Printf("1 error in %s; nothing was started.", i18n.Printable(e.File))
 	}

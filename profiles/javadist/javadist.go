@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles/internal/proc"
 	"rmqbench/profiles/target"
 )
@@ -137,7 +138,7 @@ func (d *Distribution) Run(ctx context.Context, class string, args ...string) (s
 // findJava is locateJava for the nodes of a profile.
 func (d *Distribution) findJava(ctx context.Context, minMajor int) error {
 	if err := d.locateJava(ctx, minMajor); err != nil {
-		return i18n.Errorf("%w: %w, or use --profile go-single, which needs only Go", ErrNoJava, err)
+		return i18n.Errorf("%w: %w, or use %s go-single, which needs only Go", ErrNoJava, err, option.Profile)
 	}
 	return nil
 }
@@ -269,7 +270,7 @@ func (d *Distribution) download(ctx context.Context) error {
 		return nil
 	case errors.Is(err, exec.ErrNotFound):
 		return i18n.Errorf("%w: found no mvn, which fetches the jars of Apache RocketMQ %s; "+
-			"install Maven, or set ROCKETMQ_HOME to an unpacked distribution, or use --profile go-single", ErrNoJava, d.Version)
+			"install Maven, or set ROCKETMQ_HOME to an unpacked distribution, or use %s go-single", ErrNoJava, d.Version, option.Profile)
 	}
 
 	advice := checkNetwork

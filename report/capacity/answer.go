@@ -149,14 +149,14 @@ func describeRate(l locale.Language, c *results.Capacity) string {
 	case result.Rate == 0 && c.Limit != nil && c.Limit.End == results.SearchNone:
 		sentence = l.Sprintf("Not even %s was sustained.", locale.Rate(result.Miss.Rate))
 	case result.Rate == 0:
-		sentence = l.Sprintf("The limit is below %s messages a second, and the search has not found it.",
+		sentence = l.Sprintf("The limit is below %s {message|messages} a second, and the search has not found it.",
 			formatMessages(result.Miss.Rate))
 	case result.Bottleneck == results.BottleneckConsumers:
-		sentence = l.Sprintf("The consumers keep up with %s messages a second.", rate)
+		sentence = l.Sprintf("The consumers keep up with %s {message|messages} a second.", rate)
 	case result.IsLowerBound():
-		sentence = l.Sprintf("The cluster sustains %s messages a second, and its limit was not reached.", rate)
+		sentence = l.Sprintf("The cluster sustains %s {message|messages} a second, and its limit was not reached.", rate)
 	default:
-		sentence = l.Sprintf("The cluster sustains %s messages a second.", rate)
+		sentence = l.Sprintf("The cluster sustains %s {message|messages} a second.", rate)
 	}
 
 	if result.Rate > 0 && c.Limit != nil && c.Limit.FailedShare > notableFailedShare {
@@ -338,7 +338,7 @@ func describeChange(l locale.Language, c *results.Capacity) string {
 	case plan != nil && plan.Group != nil:
 		return describeGroupChange(l, c)
 	case plan != nil && plan.NeededBrokers > 0 && plan.Masters > c.Brokers:
-		return l.Sprintf("run %d brokers instead of %d", plan.Masters, max(1, c.Brokers))
+		return l.Sprintf("run %d {broker|brokers} instead of %d", plan.Masters, max(1, c.Brokers))
 	case plan != nil && plan.NeededBrokers > 0:
 		return l.Sprintf("nothing, for this target")
 	case bottleneck == results.BottleneckUnknown:
@@ -354,13 +354,13 @@ func describeGroupChange(l locale.Language, c *results.Capacity) string {
 
 	var changes []string
 	if needs.Members > had.Members {
-		changes = append(changes, l.Sprintf("%d members instead of %d", needs.Members, had.Members))
+		changes = append(changes, l.Sprintf("%d {member|members} instead of %d", needs.Members, had.Members))
 	}
 	if needs.Queues > had.Queues {
-		changes = append(changes, l.Sprintf("%d queues instead of %d", needs.Queues, had.Queues))
+		changes = append(changes, l.Sprintf("%d {queue|queues} instead of %d", needs.Queues, had.Queues))
 	}
 	if needs.Threads > had.Threads {
-		changes = append(changes, l.Sprintf("%d threads instead of %d", needs.Threads, had.Threads))
+		changes = append(changes, l.Sprintf("%d {thread|threads} instead of %d", needs.Threads, had.Threads))
 	}
 
 	if len(changes) == 0 {

@@ -27,7 +27,7 @@ func Summary(c *results.Capacity, o tty.Options, footer ...string) string {
 		for _, n := range plan.Notes {
 			t.Add(n.Title)
 		}
-		digest.Table(plan.Title, t)
+		digest.Table(locale.Noun{Singular: plan.Title, Plural: plan.Title}, t)
 	}
 
 	return digest.End(footer...)

@@ -71,7 +71,7 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 	return []planItem{masters, {
 		name:    l.Sprintf("Nodes with all replicas"),
 		value:   strconv.Itoa(plan.Masters * c.Replicas),
-		formula: l.Sprintf("%d brokers × %d replicas", plan.Masters, c.Replicas),
+		formula: l.Sprintf("%d {broker|brokers} × %d {replica|replicas}", plan.Masters, c.Replicas),
 	}}
 }
 
@@ -144,7 +144,7 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	return []planItem{each, {
 		name:    l.Sprintf("Disks of the cluster"),
 		value:   locale.Size(plan.DiskBytes * float64(nodes)),
-		formula: l.Sprintf("%s × %d nodes", each.value, nodes),
+		formula: l.Sprintf("%s × %d {node|nodes}", each.value, nodes),
 	}}
 }
 
@@ -182,12 +182,12 @@ func planDrain(l locale.Language, c *results.Capacity) []planItem {
 	if in.Backlog > 0 {
 		size := locale.Whole(in.Backlog)
 		all = append(all, planItem{
-			name:    l.Sprintf("To drain %s messages while nothing arrives", size),
+			name:    l.Sprintf("To drain %s {message|messages} while nothing arrives", size),
 			value:   formatPlanTime(l, plan.BacklogIdle),
 			formula: l.Sprintf("%s ÷ %s", size, speed),
 			assumed: assumed,
 		}, planItem{
-			name:    l.Sprintf("To drain %s messages while others arrive", size),
+			name:    l.Sprintf("To drain %s {message|messages} while others arrive", size),
 			value:   formatPlanTime(l, plan.BacklogBusy),
 			formula: l.Sprintf("%s ÷ (%s − %s)", size, speed, average),
 			assumed: assumed,
@@ -221,7 +221,7 @@ func formatPlanTime(l locale.Language, seconds float64) string {
 	case seconds < 60:
 		return locale.Micros(seconds * 1e6)
 	case seconds >= 48*3600 && seconds < math.MaxInt32:
-		return l.Sprintf("%s days", locale.Decimal(seconds/86400))
+		return l.Sprintf("%s {day|days}", locale.Decimal(seconds/86400))
 	case seconds >= math.MaxInt32:
 		return l.Sprintf("more than 60 years")
 	}

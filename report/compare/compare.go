@@ -220,7 +220,7 @@ func (c *Comparison) medianCell(v *variant, m results.Metric) doc.Cell {
 	runs := len(v.countedRuns())
 	text := present.Median(c.l, m, values)
 	if n := len(values); n > 0 && n < runs {
-		return text.WithText(c.l.Sprintf("%s in %d of %d runs", text, n, runs))
+		return text.WithText(c.l.Sprintf("%s in %d of %d {run|runs}", text, n, runs))
 	}
 	return text
 }

@@ -65,11 +65,11 @@ func (c *Comparison) addMainTables(digest *doc.Digest, first doc.Section) {
 
 		table := c.metricsTable("", busiest)
 		table.Head[0] = cmp.Or(table.Head[0], locale.Clean(c.busiestPhase().Name))
-		digest.Table(c.l.Sprintf("Metrics"), &table)
+		digest.Table(c.l.Noun("Metric", "Metrics"), &table)
 	case len(first.Tables) > 0:
-		digest.Table(c.l.Sprintf("Rows"), &first.Tables[0])
+		digest.Table(c.l.Noun("Row", "Rows"), &first.Tables[0])
 		if first.ID == "matrix" {
-			digest.Table(c.l.Sprintf("Variants"), c.sendLatencyTable())
+			digest.Table(c.l.Noun("Variant", "Variants"), c.sendLatencyTable())
 		}
 	}
 }
@@ -165,7 +165,7 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 	}
 	lines = append(lines, tty.Wrap(c.l.Sprintf("%s · * several", strings.Join(legend, " · ")), d.Options.Columns())...)
 
-	d.Block(c.l.Sprintf("Plots"), true)
+	d.Block(c.l.Noun("Plot", "Plots"), true)
 	d.Lines(doc.Essential, lines...)
 }
 

@@ -92,7 +92,7 @@ func titleOf(l locale.Language, labels []string) string {
 		}
 		return title
 	}
-	return l.Sprintf("%s against %d others", labels[0], len(labels)-1)
+	return l.Sprintf("%s against %d {other|others}", labels[0], len(labels)-1)
 }
 
 func (c *Comparison) variedSettings() string {
@@ -537,7 +537,7 @@ func (c *Comparison) noiseFloorConclusion(m results.Metric) (mark, word, sentenc
 			c.l.Plural(int64(runs), "run"), name)
 	case !d.Result.Differs():
 		return "=", c.l.Sprintf("Noise floor"),
-			c.l.Sprintf("With %d runs per variant, the minimum detectable change in %s on this machine is %s.",
+			c.l.Sprintf("With %d {run|runs} per variant, the minimum detectable change in %s on this machine is %s.",
 				runs, name, locale.Percent(d.Detectable))
 	}
 
@@ -589,7 +589,7 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 	}
 
 	lead := c.l.Sprintf("Both variants are the same cluster. “Detectable” is the smallest change that this number of runs "+
-		"detects with 80%% power. %d of %d metrics differ from themselves; up to one in twenty does so by chance.", alarms,
+		"detects with 80%% power. %d of %d {metric|metrics} differ from themselves; up to one in twenty does so by chance.", alarms,
 		len(table.Rows))
 	return &doc.Section{
 		ID:      "floor",

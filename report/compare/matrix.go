@@ -149,7 +149,8 @@ func (c *Comparison) extremesConclusion(m results.Metric) (mark, word, sentence 
 	best, worst, e := c.bestAndWorst(m)
 	sentence = describeDifference(c.l, best.label, Difference{Metric: m, Variant: worst.label, Effect: e})
 	if e.Result.Differs() {
-		return "≠", c.l.Sprintf("They differ"), c.l.Sprintf("Of %d variants, %s does best. %s", len(c.variants), best.label, sentence)
+		return "≠", c.l.Sprintf("They differ"), c.l.Sprintf("Of %d {variant|variants}, %s does best. %s",
+			len(c.variants), best.label, sentence)
 	}
 	return present.ResultMarks[e.Result], locale.Capitalize(present.ResultText(c.l, e.Result)), sentence
 }

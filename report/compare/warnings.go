@@ -124,7 +124,8 @@ func (c *Comparison) warnUnsoundRuns() []string {
 			out = append(out, c.l.Sprintf("No run of %s finished: the results cover what was measured until they stopped.", s.label),
 				firstSentence(c.l, why))
 		case n > 0:
-			out = append(out, c.l.Sprintf("Aborted and excluded: %d of %d runs of %s.", n, len(s.runs), s.label), firstSentence(c.l, why))
+			out = append(out, c.l.Sprintf("Aborted and excluded: %d of %d {run|runs} of %s.",
+				n, len(s.runs), s.label), firstSentence(c.l, why))
 		}
 	}
 
@@ -171,13 +172,13 @@ func (c *Comparison) warnInvalidRuns() []string {
 		return nil
 	case 1:
 		return append(
-			[]string{c.l.Sprintf("Invalid measurements: %d of %d runs of %s. They are included, so treat the conclusion with care.",
+			[]string{c.l.Sprintf("Invalid measurements: %d of %d {run|runs} of %s. They are included, so treat the conclusion with care.",
 				invalid, len(bad[0].runs), bad[0].label)}, reasons...)
 	}
 
 	return append(
 		[]string{c.l.Sprintf(
-			"Invalid measurements: %d of %d runs, listed under “Runs”. They are included, so treat the conclusion with care.",
+			"Invalid measurements: %d of %d {run|runs}, listed under “Runs”. They are included, so treat the conclusion with care.",
 			invalid, runs)}, reasons...)
 }
 
@@ -409,11 +410,11 @@ func (c *Comparison) listRunsWhere(is func(*results.Run) bool) string {
 	}
 
 	if len(parts) >= manyVariants {
-		return c.l.Sprintf("%d of %d runs", found, all)
+		return c.l.Sprintf("%d of %d {run|runs}", found, all)
 	}
 	return c.l.List(parts)
 }
 
 func (c *Comparison) formatRunCount(v *variant, n int) string {
-	return c.l.Sprintf("%d of %d runs of %s", n, len(v.runs), v.label)
+	return c.l.Sprintf("%d of %d {run|runs} of %s", n, len(v.runs), v.label)
 }

@@ -31,7 +31,7 @@ func (g *Gate) Text(o tty.Options) string {
 	for _, s := range v.Sections {
 		for _, t := range s.Tables {
 			t.DeleteColumns(4, 6) // the interval and the runs, for which a line has no room
-			digest.Table(g.l.Sprintf("Metrics"), &t)
+			digest.Table(g.l.Noun("Metric", "Metrics"), &t)
 		}
 		notes = append(notes, s.Caveats...)
 	}
@@ -182,7 +182,7 @@ func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
 	for _, th := range g.thresholds {
 		measured := present.Measured(g.l, th.Threshold)
 		if th.Runs > 1 {
-			measured = g.l.Sprintf("passed in %s of %s runs", formatCount(th.Passes), formatCount(th.Runs))
+			measured = g.l.Sprintf("passed in %s of %s {run|runs}", formatCount(th.Passes), formatCount(th.Runs))
 		}
 		t.AddThreshold(g.l, th.Threshold, th.Result() != results.ResultInvalid, measured)
 		counts[th.Result()]++
@@ -226,7 +226,7 @@ func (g *Gate) newHeadlines() []doc.Headline {
 			present.MetricOrError(g.l, of, worst.effect.Other), present.MetricValue(of, worst.effect.Base))
 		switch {
 		case worst.vanished > 0:
-			top.Note = g.l.Sprintf("%s: no value in %d of %d runs", name, worst.vanished, len(worst.now))
+			top.Note = g.l.Sprintf("%s: no value in %d of %d {run|runs}", name, worst.vanished, len(worst.now))
 		case worst.effect.Result == stats.TooFew:
 			top.Note = g.l.Sprintf("%s; too few runs to distinguish it from noise", top.Note)
 		case g.isInconclusive(worst):
@@ -530,7 +530,7 @@ func describeThreshold(l locale.Language, t present.ThresholdSum) string {
 		s = l.Sprintf("%s, because the generator disturbed the run", s)
 	}
 	if t.Runs > 1 {
-		return l.Sprintf("%s, and passed in %s of %s runs.", s, formatCount(t.Passes), formatCount(t.Runs))
+		return l.Sprintf("%s, and passed in %s of %s {run|runs}.", s, formatCount(t.Passes), formatCount(t.Runs))
 	}
 	return l.Sprintf("%s.", s)
 }
@@ -543,7 +543,7 @@ func (m *metric) describeChange(l locale.Language) string {
 	is := present.MetricOrError(l, of, e.Other)
 	switch {
 	case m.vanished > 0:
-		return l.Sprintf("%s is worse than the baseline: it has no value in %d of %d runs; it was %s.", name, m.vanished,
+		return l.Sprintf("%s is worse than the baseline: it has no value in %d of %d {run|runs}; it was %s.", name, m.vanished,
 			len(m.now), was)
 	case math.IsInf(e.Other, 1):
 		return l.Sprintf("%s is worse than the baseline: it has no value, because %s; it was %s.", name,
@@ -575,7 +575,8 @@ func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 
 	// A job usually makes as many runs as the baseline has.
 	if needed := stats.MinRunsAgainst(len(now.Runs), familyConfidence); needed > len(now.Runs) {
-		w.Paragraph(l.Sprintf("Warning: against a baseline of only %d runs, the gate needs %d runs to show any regression. "+
+		w.Paragraph(l.Sprintf("Warning: against a baseline of only %d {run|runs}, "+
+			"the gate needs %d {run|runs} to show any regression. "+
 			"Make the baseline with `--repeat 10`.", len(now.Runs), needed), "")
 	}
 
@@ -595,7 +596,7 @@ func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 	}
 
 	if len(now.Runs) < len(old.Runs) {
-		w.Paragraph(l.Sprintf("It has %d runs instead of %d, so it detects fewer changes.", len(now.Runs), len(old.Runs)), "")
+		w.Paragraph(l.Sprintf("It has %d {run|runs} instead of %d, so it detects fewer changes.", len(now.Runs), len(old.Runs)), "")
 	}
 
 	w.Table(baselineTable(l, old, now))

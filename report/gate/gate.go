@@ -327,7 +327,7 @@ func countRuns(n int) i18n.Message {
 	if n == 1 {
 		return i18n.Sprintf("%s run", formatCount(n))
 	}
-	return i18n.Sprintf("%s runs", formatCount(n))
+	return i18n.Sprintf("%s {run|runs}", formatCount(n))
 }
 
 func formatCount(n int) string { return locale.Count(int64(n)) }

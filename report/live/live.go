@@ -416,7 +416,7 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 // formatReceived returns the deliveries so far. Each consumer group gets its own copy, so they can exceed the sends.
 func formatReceived(s results.Snapshot, l locale.Language) string {
 	if groups := s.Point.OwnGroups(); groups > 1 {
-		return l.Sprintf("%s by %d groups", locale.Count(s.Ledger.Received), groups)
+		return l.Sprintf("%s by %d {group|groups}", locale.Count(s.Ledger.Received), groups)
 	}
 	return locale.Count(s.Ledger.Received)
 }

@@ -36,9 +36,11 @@ func (l Language) lookUpText(english string) string {
 // Sprintf is i18n.Sprintf for a text that is shown at once, such as a part of a report.
 func (l Language) Sprintf(format string, args ...any) string {
 	if l != Chinese {
-		return fmt.Sprintf(i18n.Agree(format, args), args...)
+		return fmt.Sprintf(i18n.ChooseForms(format, args), args...)
 	}
-	return tidyChinese(l.expandFormat(l.lookUpText(format), i18n.Sprintf(format, args...), concat))
+
+	m := i18n.Sprintf(format, args...)
+	return tidyChinese(l.expandFormat(l.lookUpText(m.Code), m, concat))
 }
 
 // Text translates a message by its code. It returns the English text if the code is missing or unknown, or if

@@ -80,7 +80,7 @@ func (f sourceScan) collect(n ast.Node) bool {
 	switch called(call) {
 	case "Sprintf":
 		said = call.Args[:1]
-	case "Headings":
+	case "Headings", "Noun":
 		said = call.Args
 	case "Plural":
 		said = call.Args[1:]

@@ -52,7 +52,7 @@ func Machine(dir string) i18n.Message { return describeMachine(results.Probe(dir
 
 func describeMachine(e results.Environment) i18n.Message {
 	const unknown = "unknown"
-	return i18n.Sprintf("%d cores, %s, kernel %s, %s", e.Cores, cmp.Or(e.CPU, unknown), cmp.Or(e.Kernel, unknown),
+	return i18n.Sprintf("%d {core|cores}, %s, kernel %s, %s", e.Cores, cmp.Or(e.CPU, unknown), cmp.Or(e.Kernel, unknown),
 		cmp.Or(e.Filesystem, unknown))
 }
 

@@ -164,7 +164,7 @@ func (t *topic) messageCount() (n int64) {
 func (t *topic) describeGaps() (notes []i18n.Message) {
 	if t.unreadable > 0 {
 		notes = append(notes,
-			i18n.Sprintf("Topic %s has %d queues that cannot be read, whose messages are left out.", t.name, t.unreadable))
+			i18n.Sprintf("Topic %s has %d {queue|queues} that cannot be read, whose messages are left out.", t.name, t.unreadable))
 	}
 	if first := t.expiredBefore(); !first.IsZero() {
 		notes = append(notes,

@@ -76,7 +76,7 @@ func (c *cluster) readBrokerGroups(ctx context.Context, address string, first []
 		return nil
 	})
 	if err == nil && len(names) > maxGroups {
-		err = i18n.Errorf("only %d of the broker's %d groups were examined", maxGroups, len(names))
+		err = i18n.Errorf("only %d of the broker's %d {group was|groups were} examined", maxGroups, len(names))
 	}
 
 	return groups, err

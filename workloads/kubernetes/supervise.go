@@ -118,7 +118,7 @@ func (d *Deployment) diagnoseJob(ctx context.Context, job string, have, want int
 			job, events.Items[n-1].Message)}
 	}
 
-	return problem{starting, i18n.Errorf("Job %s has %d of %d pods", job, have, want)}
+	return problem{starting, i18n.Errorf("Job %s has %d of %d {pod|pods}", job, have, want)}
 }
 
 func (d *Deployment) diagnosePod(pod kubectl.Pod) problem {

@@ -115,7 +115,7 @@ func (d *decoder) assignToSoleProducer(n *node, path string, a workloads.Arrival
 	}
 
 	if len(names) > 1 {
-		d.Report(n.At, path, i18n.Sprintf("there are %d producer groups, so `arrivals` must name the group", len(names)),
+		d.Report(n.At, path, i18n.Sprintf("there are %d producer {group|groups}, so `arrivals` must name the group", len(names)),
 			i18n.Sprintf("write one rate for each, for example `arrivals: {%s: 500/s, %s: 500/s}`", names[0], names[1]))
 	}
 	return nil

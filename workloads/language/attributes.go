@@ -38,7 +38,7 @@ func (d *decoder) checkAttributeSize(o *object, p *workloads.Producer) {
 	}
 
 	if bytes, _ := p.LargestAttributes(); bytes > workloads.MaxAttributeBytes {
-		d.Report(o.at, o.path, i18n.Sprintf("the key, tag and properties of a message have up to %s bytes, and at most %s fit",
+		d.Report(o.at, o.path, i18n.Sprintf("the key, tag and properties of a message have up to %s {byte|bytes}, and at most %s fit",
 			format.Count(float64(bytes)), format.Count(workloads.MaxAttributeBytes)), i18n.Sprintf("shorten them"))
 	}
 }

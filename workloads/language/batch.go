@@ -32,7 +32,8 @@ func (d *decoder) readBatch(o *object) (together int, auto *workloads.AutoBatch)
 // checkBatch reports batches that are too large for a broker.
 func (d *decoder) checkBatch(o *object, p *workloads.Producer) {
 	if bytes := float64(p.Batch) * p.Size.Mean(); p.Batch > 1 && bytes > workloads.MaxSize {
-		o.reject("batch", i18n.Sprintf("a batch of %d messages has about %s; at most %s is possible", p.Batch, format.Size(bytes),
+		o.reject("batch", i18n.Sprintf("a batch of %d {message|messages} has about %s; at most %s is possible",
+			p.Batch, format.Size(bytes),
 			format.Size(workloads.MaxSize)), i18n.Sprintf("make the batch or the messages smaller"))
 	}
 }

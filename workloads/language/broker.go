@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/workloads"
 )
 
@@ -58,8 +59,8 @@ func (d *decoder) readBroker(o *object) {
 		case strings.ContainsAny(e.Value.Text, "\n\r\x00"):
 			d.Report(e.Value.At, path, i18n.Sprintf("the value of %s must be one line", quote(e.Key)), i18n.None)
 		case e.At.Set == 0 && !e.Value.Broken && !isTuning(e.Key, e.Value.Text):
-			hint := i18n.Sprintf("a workload may only tune brokers; if you trust this setting, use `--set broker.%s=…` or a profile",
-				e.Key)
+			hint := i18n.Sprintf("a workload may only tune brokers; if you trust this setting, use `%s broker.%s=…` or a profile",
+				option.Set, e.Key)
 			if near := nearest(e.Key, wordSettings); near != "" && near != e.Key {
 				hint = i18n.Sprintf("did you mean `%s`?", near)
 			}

@@ -88,7 +88,8 @@ func (d *decoder) checkLoad(root *node) {
 
 	switch length := d.plan.Duration(); {
 	case total > workloads.MaxMessages:
-		d.Report(at, "phases", i18n.Sprintf("the phases send %s messages; the ledger can account for at most %s", format.Count(total),
+		d.Report(at, "phases", i18n.Sprintf("the phases send %s {message|messages}; the ledger can account for at most %s",
+			format.Count(total),
 			format.Count(workloads.MaxMessages)), i18n.Sprintf("lower the rates or the durations, or set `intensity` or `scale`"))
 	case measured < 1:
 		d.Report(at, "phases", i18n.Sprintf("there is nothing to measure: no message is sent outside the warm-up"),
@@ -115,7 +116,7 @@ func (d *decoder) checkGroups(root *node) {
 				i18n.Sprintf("give it `members`, or a phase with `members: {%s: 1}`", c.Name))
 		} else if c.Slow.Members > members {
 			d.Report(spanOf(root, "consumers", c.Name), "consumers."+c.Name,
-				i18n.Sprintf("`slow` asks for %d members, and the group has at most %d", c.Slow.Members, members), i18n.None)
+				i18n.Sprintf("`slow` asks for %d {member|members}, and the group has at most %d", c.Slow.Members, members), i18n.None)
 		}
 	}
 

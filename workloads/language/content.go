@@ -164,7 +164,7 @@ func (d *decoder) fitContent(o *object, p *workloads.Producer) {
 		p.Size.Min = required
 	default:
 		o.reject("content",
-			i18n.Sprintf("the identity and the template take up to %.0f bytes, and `size` allows bodies of %.0f",
+			i18n.Sprintf("the identity and the template take up to %.0f {byte|bytes}, and `size` allows bodies of %.0f",
 				required, p.Size.LowerBound()),
 			i18n.Sprintf("raise `size`, or shorten the template"))
 	}

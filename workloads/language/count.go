@@ -46,7 +46,8 @@ func (d *decoder) readCounted(o *object, phase *workloads.Phase) {
 			o.required("duration", i18n.Sprintf("beside `max` or a closed loop, a rate that changes needs it"))
 		}
 	case !hasDuration && planned < float64(phase.Messages):
-		o.reject("messages", i18n.Sprintf("the arrivals have only %s messages within %s", format.Count(planned), workloads.MaxDuration),
+		o.reject("messages", i18n.Sprintf("the arrivals have only %s {message|messages} within %s",
+			format.Count(planned), workloads.MaxDuration),
 			i18n.Sprintf("lower `messages`, or give the phase a `duration`"))
 	default:
 		// With both limits, the phase ends at whichever comes first.

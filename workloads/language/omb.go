@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/internal/setting"
 	"rmqbench/internal/strictyaml"
 	"rmqbench/workloads"
@@ -154,12 +155,12 @@ func (t *ombTranslator) readPositive(key string) int64 {
 	}
 
 	message := i18n.Sprintf("this OpenMessaging Benchmark workload has no %s", quote(key))
-	hint := i18n.Sprintf("write it into the file, or add `--set %s=N`", key)
+	hint := i18n.Sprintf("write it into the file, or add `%s %s=N`", option.Set, key)
 	if n := t.in.Get(key); n != nil {
 		message = i18n.Sprintf("%s must be at least 1, found %s", quote(key), n.Describe())
 		hint = i18n.None
 		if key == "testDurationMinutes" {
-			hint = i18n.Sprintf("OMB would run without end; for less than a minute, use 1 and `--set scale=0.5`")
+			hint = i18n.Sprintf("OMB would run without end; for less than a minute, use 1 and `%s scale=0.5`", option.Set)
 		}
 	}
 
@@ -197,7 +198,7 @@ func (t *ombTranslator) translatePayload(size int64) {
 			i18n.Sprintf("it is looked up in the working directory, and from the workload's directory upwards"))
 	case info.Size() != size:
 		t.Report(t.spanOf("payloadFile"), "payloadFile",
-			i18n.Sprintf("%s has %d bytes, but `messageSize` is %d", quote(file), info.Size(), size),
+			i18n.Sprintf("%s has %d {byte|bytes}, but `messageSize` is %d", quote(file), info.Size(), size),
 			i18n.Sprintf("OMB needs them to be equal; for generated bodies, set `useRandomizedPayloads=true` and `randomBytesRatio`"))
 	default:
 		t.setPath("payloadFile", ombProducer+"content.kind", workloads.ContentFile)

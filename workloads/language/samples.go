@@ -163,12 +163,12 @@ func (d *decoder) checkSamples(t workloads.Threshold, where position) {
 		d.Report(where.at, where.path, message, hint)
 	case t.Window > 0 && perWindow < required:
 		d.Report(where.at, where.path,
-			i18n.Sprintf("%s needs %s messages; %s plans %s in %s",
+			i18n.Sprintf("%s needs %s {message|messages}; %s plans %s in %s",
 				quote(t.Metric), format.Count(required), describeScope(t), format.Count(perWindow), t.Window),
 			i18n.Sprintf("use a lower percentile or a longer window, or plan more messages"))
 	case planned < required:
 		d.Report(where.at, where.path,
-			i18n.Sprintf("%s needs %s messages; %s plans %s",
+			i18n.Sprintf("%s needs %s {message|messages}; %s plans %s",
 				quote(t.Metric), format.Count(required), describeScope(t), format.Count(planned)),
 			i18n.Sprintf("use a lower percentile, or plan more messages"))
 	}

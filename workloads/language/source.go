@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/internal/strictyaml"
 	"rmqbench/workloads/library"
 )
@@ -48,7 +49,7 @@ func (d *decoder) readSource(src *source, text []byte) *node {
 	if slices.Contains(keys, "driverClass") {
 		d.Report(d.ParseLenient(src.name, text).Get("driverClass").At, "",
 			i18n.Sprintf("this is a driver file of the OpenMessaging Benchmark, not a workload"),
-			i18n.Sprintf("name it with --profile"))
+			i18n.Sprintf("name it with %s", option.Profile))
 		d.incomplete = true
 		return nil
 	}

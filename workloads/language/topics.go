@@ -85,7 +85,7 @@ func (d *decoder) checkTopicCounts(root *node) {
 			if d.omb {
 				lower = i18n.Sprintf("`topics` or `partitionsPerTopic`")
 			}
-			d.Report(at, path, i18n.Sprintf("the topics have %s queues on each broker; at most %s are possible",
+			d.Report(at, path, i18n.Sprintf("the topics have %s {queue|queues} on each broker; at most %s are possible",
 				format.Count(float64(queues)), format.Count(workloads.MaxQueues)),
 				i18n.Sprintf("a broker maps a file for each queue, and Linux allows a process 65,530 mappings; lower %s", lower))
 			return
@@ -109,7 +109,7 @@ func (d *decoder) checkClientQueues(root *node) {
 		total += clients * d.plan.TopicOf(topic).TotalQueues()
 		if total > maxClientQueues {
 			d.Report(spanOf(root, section, name), section+"."+name,
-				i18n.Sprintf("producers and members together would keep track of %s queues; at most %s are possible",
+				i18n.Sprintf("producers and members together would keep track of %s {queue|queues}; at most %s are possible",
 					format.Count(float64(total)), format.Count(maxClientQueues)),
 				i18n.Sprintf("each of them uses all queues of all of its topics; use fewer clients, or fewer topics and queues"))
 		}

@@ -248,7 +248,7 @@ func (t *traceReader) chooseColumn(n int) (int, error) {
 	case t.column == "" && n <= 2:
 		return n - 1, nil
 	case t.headings == nil:
-		return 0, i18n.Errorf("the file has %d columns and no headings; add a line with headings, and name one as `column`", n)
+		return 0, i18n.Errorf("the file has %d {column|columns} and no headings; add a line with headings, and name one as `column`", n)
 	case n > len(t.headings):
 		return 0, errMoreColumns
 	case t.column == "":

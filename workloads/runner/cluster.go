@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
 	"rmqbench/workloads/derive"
@@ -27,7 +28,7 @@ import (
 // PrepareCluster checks o.Profile and o.Set for a cluster that runs without a workload. It returns
 // the profile and the options to start it with; the caller adds directories and faults.
 func PrepareCluster(ctx context.Context, o Options) (_ *profiles.Profile, start profiles.Options, err error) {
-	defer func() { err = o.Console.reword(err) }()
+	defer func() { err = o.Console.addOptions(err) }()
 	if err := o.setDefaults(); err != nil {
 		return nil, start, err
 	}
@@ -105,8 +106,8 @@ type Leftover = session.Leftover
 // it deletes nothing. It returns the leftovers that it has deleted (or would delete), even with an error. Errors in
 // the input wrap ErrUsage.
 func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
-	unsuitable := usage.Errorf("cleanup needs a running RocketMQ cluster and admin rights: " +
-		"add --namesrv HOST:PORT, and omit provision=false")
+	unsuitable := usage.Errorf("cleanup needs a running RocketMQ cluster and admin rights: "+
+		"add %s HOST:PORT, and omit provision=false", option.Namesrv)
 
 	err = withAdmin(ctx, o, unsuitable, func(p *profiles.Profile, admin *wire.Admin) (err error) {
 		if p.ClientOnly() {
@@ -115,14 +116,15 @@ func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
 		done, err = session.DeleteLeftovers(ctx, admin, p.Namespace, o.DryRun)
 		return err
 	})
-	return done, o.Console.reword(err)
+	return done, o.Console.addOptions(err)
 }
 
 // Derive returns a workload that resembles the stored traffic of the external RocketMQ cluster that o.Profile and o.Set
 // describe. Derive does not modify the cluster. It fills in the connection settings of cfg, and prefixes the topics with the
 // profile's namespace. Errors in the input wrap ErrUsage.
 func Derive(ctx context.Context, o Options, cfg derive.Config) (result *derive.Result, err error) {
-	unsuitable := usage.Errorf("--from-topic needs the name servers of a running RocketMQ cluster: add --namesrv HOST:PORT")
+	unsuitable := usage.Errorf("%s needs the name servers of a running RocketMQ cluster: add %s HOST:PORT",
+		option.FromTopic, option.Namesrv)
 
 	err = withAdmin(ctx, o, unsuitable, func(p *profiles.Profile, admin *wire.Admin) (err error) {
 		cfg.NameServers = p.NameServers
@@ -138,7 +140,7 @@ func Derive(ctx context.Context, o Options, cfg derive.Config) (result *derive.R
 	if errors.As(err, new(derive.InputError)) {
 		err = usage.Wrap(err)
 	}
-	return result, o.Console.reword(err)
+	return result, o.Console.addOptions(err)
 }
 
 // withAdmin calls use with an admin client for the cluster that o.Profile and o.Set describe, and explains its error. It

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmqbench/internal/kubectl"
+	"rmqbench/internal/option"
 	"rmqbench/internal/setting"
 	"rmqbench/profiles"
 	"rmqbench/profiles/javadist"
@@ -55,7 +56,7 @@ type Job struct {
 func Prepare(ctx context.Context, o Options) (*Job, error) {
 	j := &Job{Options: o}
 	if err := j.prepare(ctx); err != nil {
-		return nil, o.Console.reword(err)
+		return nil, o.Console.addOptions(err)
 	}
 	return j, nil
 }
@@ -91,7 +92,7 @@ func (j *Job) checkInput(ctx context.Context) error {
 	if err != nil && !errors.Is(err, javadist.ErrNoJava) {
 		return err
 	}
-	j.Unchecked = j.Options.Console.reword(err)
+	j.Unchecked = j.Options.Console.addOptions(err)
 
 	j.brokers = loader.Brokers()
 	user := j.Options.Credentials
@@ -152,7 +153,7 @@ func (j *Job) checkOptions() (err error) {
 		return err
 	}
 	if isFile(o.Nodes.Data) {
-		return usage.Errorf("--data %s is a file; name a directory on the disk that brokers should use", o.Nodes.Data)
+		return usage.Errorf("%s %s is a file; name a directory on the disk that brokers should use", option.Data, o.Nodes.Data)
 	}
 	return nil
 }
@@ -278,7 +279,7 @@ func (j *Job) CheckThreshold(t workloads.Threshold) error {
 	plan := *j.Plan
 	plan.Thresholds = []workloads.Threshold{t}
 	_, err := compat.Check(&plan, j.Profile, j.driver)
-	return j.Options.Console.reword(err)
+	return j.Options.Console.addOptions(err)
 }
 
 // WarmsUp reports whether the target gets warm-up load before the run. Only Java nodes do.

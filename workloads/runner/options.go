@@ -84,7 +84,7 @@ type Console struct {
 	Interrupts Interrupts
 
 	Verbose   bool // the observer gets the errors of clients as notes
-	NameFlags bool // errors name the flags of rmqbench, and not the fields of Options
+	NameFlags bool // errors name only the flags of rmqbench, and are not wrapped in an OptionError
 }
 
 // Interrupts are the ways to end a run other than canceling its context, which ends the load and cleans up.
@@ -117,12 +117,12 @@ func (c *Console) confirm(ctx context.Context, consequences Message) error {
 	return usage.Wrap(err)
 }
 
-// reword returns err in the terms of the caller. Every exported function that has Options passes its error through it.
-func (c *Console) reword(err error) error {
+// addOptions tells a program which options err concerns. Every exported function that has Options passes its error through it.
+func (c *Console) addOptions(err error) error {
 	if c.NameFlags {
 		return err
 	}
-	return usage.WithoutFlags(err)
+	return usage.WithOptions(err)
 }
 
 // History holds the IDs of the runs of one command. An overloaded run leaves messages in existing groups, and a later run

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/results"
 )
 
@@ -25,7 +26,7 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 		return nil, o.checkUnused(job.Out)
 	}
 	if _, err := Open(job.Out); o.Repeat > 1 && !errors.Is(err, fs.ErrNotExist) {
-		return nil, i18n.Errorf("%s holds a single run, not a series; choose another directory with --out", job.Out)
+		return nil, i18n.Errorf("%s holds a single run, not a series; choose another directory with %s", job.Out, option.Out)
 	}
 
 	kept := map[int]bool{}
@@ -61,7 +62,8 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 func (o *SeriesOptions) checkUnused(out string) error {
 	for round := range o.Repeat {
 		if dir := o.Dir(out, round); o.Repeat > 1 && isFile(filepath.Join(dir, results.RunFile)) {
-			return i18n.Errorf("%s already holds a run: continue its series with --resume, or choose another directory with --out", dir)
+			return i18n.Errorf("%s already holds a run: continue its series with %s, or choose another directory with %s",
+				dir, option.Resume, option.Out)
 		}
 	}
 	return nil
@@ -75,11 +77,12 @@ func readComplete(dir string, round int, own *results.Run) (*results.Run, error)
 		return nil, nil
 	}
 	if err != nil {
-		return nil, i18n.Errorf("run %d of the series: %w; choose another directory with --out", round+1, err)
+		return nil, i18n.Errorf("run %d of the series: %w; choose another directory with %s", round+1, err, option.Out)
 	}
 
 	if why := SeriesDiff(own, &record.Run); !why.IsZero() {
-		return nil, i18n.Errorf("%s holds a run of another series: it differs in %s; choose another directory with --out", dir, why)
+		return nil, i18n.Errorf("%s holds a run of another series: it differs in %s; choose another directory with %s",
+			dir, why, option.Out)
 	}
 	if record.Run.Result() == results.ResultIncomplete { // a run that failed is never replaced, even if it did not finish
 		return nil, nil
@@ -118,8 +121,8 @@ func (o *Options) CheckSameMachine(dir string, kept results.Environment) error {
 	if kept.Cores == 0 || o.isRemote() || there == here {
 		return nil
 	}
-	return o.Console.reword(i18n.Errorf("%s was made on another machine (%s; this one is %s): continue there, "+
-		"or choose another directory with --out", dir, there, here))
+	return o.Console.addOptions(i18n.Errorf("%s was made on another machine (%s; this one is %s): continue there, "+
+		"or choose another directory with %s", dir, there, here, option.Out))
 }
 
 func settingsText(all Settings) string { return cmp.Or(all.String(), "none") }

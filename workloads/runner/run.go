@@ -51,7 +51,7 @@ func (j *Job) runOn(ctx context.Context, shared *session.Shared, observer Observ
 	if panicked := r.observer.calls.Err(); panicked != nil {
 		err = errors.Join(err, panicked)
 	}
-	return record, j.Options.Console.reword(err)
+	return record, j.Options.Console.addOptions(err)
 }
 
 // run is one execution of a Job.

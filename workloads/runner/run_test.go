@@ -114,26 +114,36 @@ func TestRunWithDefaults(t *testing.T) {
 }
 
 // A program has no flags, so its errors name options and settings.
-func TestErrorsNameNoFlag(t *testing.T) {
+func TestErrorsNameOptions(t *testing.T) {
 	t.Parallel()
 
 	own := wire.Spec
 	own.Name = "mine"
 	for want, o := range map[string]Options{
-		"the setting namesrv=HOST:PORT":  {Profile: "external"},
-		"the setting tls=true":           {Set: ParseSettings("tlsCA=ca.pem"), Driver: wire.Name},
+		"Options.Set[namesrv]":           {Profile: "external"},
+		"--set stands for Options.Set":   {Set: ParseSettings("tlsCA=ca.pem"), Driver: wire.Name},
 		"Options.Driver":                 {Profile: "kafka-single", Driver: wire.Name},
 		"Options.Profile":                {Set: ParseSettings("protocol=grpc")},
 		"Options.Nodes.Data":             {Nodes: NodeOptions{Data: "run_test.go"}},
-		"a local Fleet":                  {Generators: NewRemote(1, "image")},
+		"Options.Generators":             {Generators: NewRemote(1, "image")},
 		"scal":                           {Set: ParseSettings("scal=2")},
 		"flushDiskType":                  {Set: ParseSettings("broker.flushDiskType=maybe")},
 		"only the built-in drivers, not": {OwnDrivers: []driver.Spec{own}, Generators: NewFleet(1, false)},
 	} {
 		o.Workload = "smoke"
 		_, err := Prepare(t.Context(), o)
-		if !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "--") {
-			t.Errorf("got %v, want %q and no flag", err, want)
+		if !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), want) {
+			t.Fatalf("got %v, want %q", err, want)
+		}
+
+		rest := err.Error()
+		if withOptions, ok := errors.AsType[*OptionError](err); ok {
+			for _, name := range withOptions.Options {
+				rest = strings.ReplaceAll(rest, name.Flag, "")
+			}
+		}
+		if strings.Contains(rest, "--") {
+			t.Errorf("%q names a flag that it does not carry as an option", err)
 		}
 	}
 }

@@ -32,6 +32,10 @@ type Message = i18n.Message
 // ErrUsage is wrapped by errors that invalid input causes. Retrying with the same input cannot succeed.
 var ErrUsage = usage.Err
 
+// OptionError wraps an error that names flags of rmqbench; use errors.As to get it. Each element of its field Options has
+// a Flag, such as "--out", and the Field that a program sets in its place, such as "Options.Out". Its text names both.
+type OptionError = usage.OptionError
+
 // UsageError returns an error with the text of err that wraps both err and ErrUsage, or nil if err is nil.
 func UsageError(err error) error { return usage.Wrap(err) }
 

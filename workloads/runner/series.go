@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/cooldown"
 	"rmqbench/workloads/internal/session"
@@ -79,7 +80,7 @@ func Series(ctx context.Context, jobs []*Job, o SeriesOptions) iter.Seq2[Round, 
 	return func(yield func(Round, error) bool) {
 		s := &series{options: o, kept: map[*Job]map[int]bool{}, idle: cooldown.New(o.CoolDown)}
 		if err := s.prepare(ctx, jobs); err != nil {
-			yield(Round{}, jobs[0].Options.Console.reword(err))
+			yield(Round{}, jobs[0].Options.Console.addOptions(err))
 			return
 		}
 
@@ -162,7 +163,7 @@ func (s *series) runVariant(ctx context.Context, jobs []*Job, round *Round) erro
 	for _, j := range jobs {
 		result, err := s.runJob(ctx, j, round.Index, shared)
 		if err != nil {
-			return j.Options.Console.reword(err)
+			return j.Options.Console.addOptions(err)
 		}
 
 		s.options.Observer.RunEnded(result)
@@ -185,7 +186,7 @@ func (s *series) runJob(ctx context.Context, j *Job, round int, shared *session.
 	}
 
 	if err := j.Options.Generators.Err(); err != nil {
-		return result, i18n.Errorf("the series cannot go on: %w; --resume makes the runs that are missing", err)
+		return result, i18n.Errorf("the series cannot go on: %w; %s makes the runs that are missing", err, option.Resume)
 	}
 	if !j.Options.isRemote() { // otherwise the state of this machine does not matter
 		result.Noisy = !s.awaitIdle(ctx)

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -20,7 +21,7 @@ import (
 // with a profile or a driver only if o names it. Without a profile, broker settings are checked against the default
 // profile.
 func Validate(ctx context.Context, o Options) (plan *workloads.Plan, warnings []Message, err error) {
-	defer func() { err = o.Console.reword(err) }()
+	defer func() { err = o.Console.addOptions(err) }()
 
 	loader, err := overrides.NewLoader(o.overridesConfig())
 	if err != nil {
@@ -60,8 +61,8 @@ func Validate(ctx context.Context, o Options) (plan *workloads.Plan, warnings []
 
 	settingWarnings, err := loader.Check(ctx, plan)
 	if err != nil && o.Profile == "" {
-		err = usage.Errorf("%w\nThe settings were checked against %s; name another cluster with --profile",
-			err, profiles.DefaultName)
+		err = usage.Errorf("%w\nThe settings were checked against %s; name another cluster with %s",
+			err, profiles.DefaultName, option.Profile)
 	}
 	return plan, append(warnings, settingWarnings...), err
 }
@@ -84,5 +85,5 @@ func CheckDefaults(plan *workloads.Plan, console Console) (warnings []Message, e
 	var spec driver.Spec
 	spec, profile.Protocol = drivers.Guess(spec, profile)
 	warnings, err = compat.Check(plan, profile, spec)
-	return warnings, console.reword(err)
+	return warnings, console.addOptions(err)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/option"
 	"rmqbench/workloads/internal/drivers"
 	"rmqbench/workloads/internal/overrides"
 	"rmqbench/workloads/internal/usage"
@@ -23,7 +24,7 @@ type Matrix struct {
 // Prepare returns a job for each variant of base. Each job's Options.Out is a relative directory that is named after
 // the variant. Use Job.WithOut to choose the final location.
 func (m Matrix) Prepare(ctx context.Context, base Options) (jobs []*Job, err error) {
-	defer func() { err = base.Console.reword(err) }()
+	defer func() { err = base.Console.addOptions(err) }()
 
 	axes, err := overrides.ParseAxes(ctx, base.Workload, base.overridesConfig(), m.Vary)
 	if err != nil {
@@ -35,7 +36,7 @@ func (m Matrix) Prepare(ctx context.Context, base Options) (jobs []*Job, err err
 		for _, driver := range m.Drivers {
 			for _, varied := range axes.Combinations(profile, m.Profiles) {
 				if _, err := drivers.Find(driver, base.OwnDrivers...); err != nil || profile == "" { // an empty name is no default
-					return nil, cmp.Or(err, usage.Errorf("--profile lists an empty name"))
+					return nil, cmp.Or(err, usage.Errorf("%s lists an empty name", option.Profile))
 				}
 
 				o := base

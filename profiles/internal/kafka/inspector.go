@@ -111,7 +111,7 @@ func (in inspector) Pending(ctx context.Context, started []target.Node) i18n.Mes
 		return i18n.MessageOf(err)
 	}
 	if len(metadata.Brokers) < len(started) {
-		return i18n.Sprintf("%d of %d brokers are registered", len(metadata.Brokers), len(started))
+		return i18n.Sprintf("%d of %d {broker|brokers} {1,2:is|are} registered", len(metadata.Brokers), len(started))
 	}
 	return i18n.None
 }

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 )
 
 // An error quotes as the cause at most maxCauses lines, of maxCauseLength characters.
@@ -24,7 +25,7 @@ var knownCauses = []struct {
 	{regexp.MustCompile(`(?i)address already in use`),
 		i18n.Sprintf("another process has its port: stop that process, or choose another port")},
 	{regexp.MustCompile(`Too small .*heap|GC triggered before VM init|OutOfMemoryError: Java heap`),
-		i18n.Sprintf("its heap is too small: raise it, for example with --set java.heap=1g")},
+		i18n.Sprintf("its heap is too small: raise it, for example with %s java.heap=1g", option.Set)},
 	{regexp.MustCompile(`insufficient memory|Could not reserve enough`),
 		i18n.Sprintf("this machine has too little memory for its heap: lower java.heap")},
 	{regexp.MustCompile(`^(Unrecognized|Improperly specified|Invalid) .*(option|size)`),

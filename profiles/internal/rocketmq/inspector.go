@@ -305,7 +305,7 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 	// Only controllers report which replicas are in sync. Without them, each kind of group has its own evidence.
 	switch {
 	case slices.ContainsFunc(started, func(n target.Node) bool { return !registered[n.Address] }):
-		return i18n.Sprintf("%d of %d replicas of %s are registered", len(registered), len(started), g.Name)
+		return i18n.Sprintf("%d of %d {replica|replicas} of %s are registered", len(registered), len(started), g.Name)
 	case !hasMaster:
 		return i18n.Sprintf("%s has no master yet", g.Name)
 	case len(started) == 1:
@@ -320,7 +320,7 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 	}
 
 	if inSync < len(started) {
-		return i18n.Sprintf("%d of %d replicas of %s are in sync", inSync, len(started), g.Name)
+		return i18n.Sprintf("%d of %d {replica|replicas} of %s are in sync", inSync, len(started), g.Name)
 	}
 	return i18n.None
 }

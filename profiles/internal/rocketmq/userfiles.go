@@ -155,7 +155,7 @@ func (a *adapter) checkPeers(n *target.NodeSpec, e properties.Entry) error {
 	members := a.spec.Groups()[n.Group()]
 	switch {
 	case e.Key == "dLegerPeers" && a.spec.UsesDLedger(n) && n.Entry == "" && listed != members:
-		return i18n.Errorf("dLegerPeers lists %d members, but the profile has %d of %s: name the file of each in a node, "+
+		return i18n.Errorf("dLegerPeers lists %d {member|members}, but the profile has %d of %s: name the file of each in a node, "+
 			"or give one node `replicas: %d`", listed, members, n.Group(), listed)
 	case e.Key == "enableControllerMode" && strings.EqualFold(e.Value, "true") && a.spec.Controllers() == 0:
 		return i18n.Errorf("enableControllerMode needs controllers: add the node {name: controller, role: controller, replicas: 3}")

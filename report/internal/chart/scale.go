@@ -42,7 +42,7 @@ var (
 
 // Cores returns the unit of CPU usage, whose axis shows at least one core.
 func Cores(l locale.Language) Unit {
-	return Unit{func(v float64) string { return l.Sprintf("%s cores", locale.Decimal(v)) },
+	return Unit{func(v float64) string { return l.Sprintf("%s {core|cores}", locale.Decimal(v)) },
 		func(low, high float64) Scale { return linearAxis(ShortCount)(low, max(1/Headroom, high)) }}
 }
 

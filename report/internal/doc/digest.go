@@ -35,7 +35,7 @@ type Digest struct {
 
 // block is a list of entries of one kind. Its head is shown if any of them is.
 type block struct {
-	name            string
+	name            locale.Noun
 	head            []string
 	entries         []entry
 	spaced          bool // an empty line precedes it
@@ -52,20 +52,20 @@ type entry struct {
 func NewDigest(v *Document, o tty.Options) *Digest {
 	o.Lang = v.Lang
 	d := &Digest{Options: o}
-	d.Block("", false)
+	d.Block(locale.Noun{}, false)
 
 	d.Lines(Always, d.renderAtMost(verdictLines, func(w *TextWriter) {
 		w.hangingIndent(o.Paint(StatusStyle(v.Status), v.Verdict), v.Sentence, tty.Width(v.Verdict)+2)
 	})...)
 
-	d.Block(o.Lang.Sprintf("Warnings"), false)
+	d.Block(o.Lang.Noun("Warning", "Warnings"), false)
 	rank := Always
 	for _, warning := range v.Conditions.Warnings {
 		d.Write(rank, func(w *TextWriter) { w.writeWarning(warning) })
 		rank = Explanation
 	}
 
-	d.Block("", false)
+	d.Block(locale.Noun{}, false)
 	title := tty.Truncate(v.Title, o.Columns())
 	for _, f := range v.Facts {
 		if longer := title + " · " + o.Lang.Lower(f.Name) + " " + f.Value; tty.Width(longer) <= o.Columns() {
@@ -77,8 +77,8 @@ func NewDigest(v *Document, o tty.Options) *Digest {
 	return d
 }
 
-// Block begins a block. name is the plural by which its entries are counted if they are left out.
-func (d *Digest) Block(name string, spaced bool) {
+// Block begins a block. name is the noun by which its entries are counted if they are left out.
+func (d *Digest) Block(name locale.Noun, spaced bool) {
 	d.blocks = append(d.blocks, &block{name: name, spaced: spaced})
 }
 
@@ -112,7 +112,7 @@ func (d *Digest) renderAtMost(most int, write func(*TextWriter)) []string {
 
 // Notes adds a block of sentences. The first has the rank first, and the others the rank rest.
 func (d *Digest) Notes(first, rest Rank, sentences ...string) {
-	d.Block(d.Options.Lang.Sprintf("Notes"), true)
+	d.Block(d.Options.Lang.Noun("Note", "Notes"), true)
 	most := entryLines
 	if first >= Essential {
 		most = verdictLines
@@ -128,7 +128,7 @@ func (d *Digest) Notes(first, rest Rank, sentences ...string) {
 
 // Headlines adds a block of headlines, of which the first n are the conclusion.
 func (d *Digest) Headlines(all []Headline, n int) {
-	d.Block(d.Options.Lang.Sprintf("Key figures"), true)
+	d.Block(d.Options.Lang.Noun("Key figure", "Key figures"), true)
 	for i, h := range all {
 		rank := rankOf(h.Bad)
 		switch {
@@ -161,7 +161,7 @@ func (t *Table) Ranked(rank Rank) *Table {
 }
 
 // Table adds a block with the rows of a table, which may be nil.
-func (d *Digest) Table(name string, t *Table) {
+func (d *Digest) Table(name locale.Noun, t *Table) {
 	d.Block(name, true)
 	if t == nil {
 		return
@@ -217,7 +217,7 @@ func (d *Digest) Thresholds(t *Table) {
 
 	for _, word := range slices.Backward(slices.Sorted(maps.Keys(folded))) {
 		d.Write(Minor, func(w *TextWriter) {
-			w.hangingIndent("  "+word, l.Sprintf("%d default checks", folded[word]), width+4)
+			w.hangingIndent("  "+word, l.Sprintf("%d default {check|checks}", folded[word]), width+4)
 		})
 	}
 }
@@ -226,7 +226,7 @@ func (d *Digest) Thresholds(t *Table) {
 // alone, so that all can be named.
 func (d *Digest) thresholdRows(t *Table) {
 	const manyMissed = 10
-	name := d.Options.Lang.Sprintf("Thresholds")
+	name := d.Options.Lang.Noun("Threshold", "Thresholds")
 	if len(t.BadRows()) <= manyMissed {
 		d.Table(name, t)
 		return
@@ -352,9 +352,9 @@ func (d *Digest) listOmitted() (counts []string) {
 
 // describeOmitted counts what was left out of a block: "3 phases".
 func (b *block) describeOmitted(l locale.Language) string {
-	name := l.Lower(b.name)
+	name := l.Lower(b.name.Plural)
 	if b.omitted == 1 {
-		name = strings.TrimSpace(i18n.AfterOne(" " + name))
+		name = l.Lower(b.name.Singular)
 	}
 
 	text := l.Text(i18n.Coded("digest.omitted", "%d %s", b.omitted, name))

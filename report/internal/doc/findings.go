@@ -7,7 +7,7 @@ import (
 // Findings adds a block of findings. The first is always shown in full. The others lose their facts only after all
 // details of other blocks have been left out.
 func (d *Digest) Findings(all []Note) {
-	d.Block(d.Options.Lang.Sprintf("Notes on findings"), true)
+	d.Block(d.Options.Lang.Noun("Note on findings", "Notes on findings"), true)
 	titleRank, factsRank := Always, Always
 	for _, n := range all {
 		d.Write(titleRank, func(w *TextWriter) { w.writeFindingTitle(n) })

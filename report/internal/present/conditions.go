@@ -21,7 +21,7 @@ func Conditions(l locale.Language, runs ...*results.Run) doc.Conditions {
 
 	countRuns := func(has func(*results.Run) bool) string {
 		affected := slices.DeleteFunc(slices.Clone(runs), func(run *results.Run) bool { return !has(run) })
-		return l.Sprintf("%d of %d runs", len(affected), len(runs))
+		return l.Sprintf("%d of %d {run|runs}", len(affected), len(runs))
 	}
 
 	return doc.Conditions{
@@ -51,14 +51,14 @@ func describeMachine(l locale.Language, run *results.Run) string {
 		return ""
 	}
 
-	cores := l.Sprintf("%s cores", locale.Count(int64(e.Cores)))
+	cores := l.Sprintf("%s {core|cores}", locale.Count(int64(e.Cores)))
 	if e.CPULimit > 0 && e.CPULimit < float64(e.Cores) {
-		cores = l.Sprintf("%s of %d cores", locale.Decimal(e.CPULimit), e.Cores)
+		cores = l.Sprintf("%s of %d {core|cores}", locale.Decimal(e.CPULimit), e.Cores)
 	}
 
 	switch {
 	case len(run.Generators) > 1:
-		return l.Sprintf("the load came from %d generators, directed from a machine with %s", len(run.Generators), cores)
+		return l.Sprintf("the load came from %d {generator|generators}, directed from a machine with %s", len(run.Generators), cores)
 	case run.Profile.IsExternal():
 		return l.Sprintf("the load came from a machine with %s", cores)
 	}

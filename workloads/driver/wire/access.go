@@ -87,7 +87,7 @@ func CheckSendSize(n int) error {
 	limit, err := remoting.FrameLimit()
 	const maxHeaderSize = 64 << 10
 	if err == nil && n+maxHeaderSize > limit {
-		err = i18n.Errorf("a send of %d bytes does not fit into a frame of %d bytes: send less, or set "+
+		err = i18n.Errorf("a send of %d {byte|bytes} does not fit into a frame of %d {byte|bytes}: send less, or set "+
 			"JAVA_OPT_EXT=-Dcom.rocketmq.remoting.frameMaxLength=%d for rmqbench and for the brokers", n, limit, 2*n)
 	}
 	return err

@@ -386,7 +386,7 @@ func (a *Admin) awaitDispatch(ctx context.Context, addr string) error {
 	stored, readable, err := a.readableOffset(ctx, addr)
 	for deadline := time.Now().Add(dispatchTimeout); err == nil && readable < stored; {
 		if time.Now().After(deadline) || !driver.Sleep(ctx, dispatchPollInterval) {
-			return i18n.Errorf("%d bytes of its commit log are not readable yet", stored-readable)
+			return i18n.Errorf("%d {byte|bytes} of its commit log are not readable yet", stored-readable)
 		}
 		_, readable, err = a.readableOffset(ctx, addr)
 	}

@@ -67,7 +67,7 @@ func (c *consumer) lockAt(ctx context.Context, addr string, pullers []*puller) e
 	}
 
 	if missing > 0 {
-		return i18n.Errorf("group %s: %d queues of %s are locked by others", c.cfg.Group, missing, addr)
+		return i18n.Errorf("group %s: %d {queue|queues} of %s are locked by others", c.cfg.Group, missing, addr)
 	}
 	return nil
 }

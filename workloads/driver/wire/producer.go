@@ -283,7 +283,7 @@ func (p *producer) Close(ctx context.Context) error {
 			err = p.sendHeartbeat(ctx)
 		}
 	case <-ctx.Done():
-		err = i18n.Errorf("producer %s: %d sends without a response: %w", p.cfg.Instance, p.inFlight.count(), ctx.Err())
+		err = i18n.Errorf("producer %s: %d {send|sends} without a response: %w", p.cfg.Instance, p.inFlight.count(), ctx.Err())
 	}
 
 	close(p.closed)

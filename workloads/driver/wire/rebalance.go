@@ -234,7 +234,8 @@ func (c *consumer) membersToShareWith(ctx context.Context) ([]string, error) {
 		driver.Notify(c.needHeartbeat)
 		return nil, i18n.Errorf("group %s does not know %s yet", c.cfg.Group, c.id)
 	case !c.isAssembled(len(members)):
-		return nil, i18n.Errorf("group %s has %d of the %d members that start together", c.cfg.Group, len(members), c.cfg.Together)
+		return nil, i18n.Errorf("group %s has %d of the %d {member|members} that start together",
+			c.cfg.Group, len(members), c.cfg.Together)
 	}
 
 	return members, nil

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -258,7 +259,7 @@ func (n *nameServers) fetchRoute(ctx context.Context, topic string) (*route, err
 }
 
 // ErrCluster means that the user has not named one of the clusters that the name server knows.
-var ErrCluster = i18n.Errorf("choose one with --set cluster=NAME")
+var ErrCluster = i18n.Errorf("choose one with %s cluster=NAME", option.Set)
 
 // brokersOfCluster returns the brokers of a cluster by name. With cluster "" it takes the only
 // cluster, and returns an error if there are several. It also returns an error if there

@@ -189,7 +189,7 @@ func (f *requestBuffer) fillBatch(c *sendCall) error {
 		item := &c.message.Batch[i]
 		f.encodedProperties = appendUserProperties(appendProperties(f.encodedProperties[:0], item.Key, item.Tag), item.Properties)
 		if len(f.encodedProperties) > protocol.MaxPropertiesLen {
-			return i18n.Errorf("message %d of a batch has properties of %d bytes, at most %d fit", i, len(f.encodedProperties),
+			return i18n.Errorf("message %d of a batch has properties of %d {byte|bytes}, at most %d fit", i, len(f.encodedProperties),
 				protocol.MaxPropertiesLen)
 		}
 		f.batch = protocol.AppendBatchItem(f.batch, 0, item.Body, protocol.UnsafeString(f.encodedProperties))

@@ -47,7 +47,7 @@ func (n *nameServers) fetchRoutes(ctx context.Context, topics []string) ([]*rout
 	case cache.busy <- struct{}{}:
 		defer func() { <-cache.busy }()
 	case <-ctx.Done():
-		return nil, i18n.Errorf("routes of %d topics: %w", len(topics), context.Cause(ctx))
+		return nil, i18n.Errorf("routes of %d {topic|topics}: %w", len(topics), context.Cause(ctx))
 	}
 
 	if time.Now().After(cache.expires) || !first.equal(cache.routes[0]) {

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -83,7 +84,7 @@ func describe(o driver.Options) (driver.Capabilities, error) {
 		switch value := o.Client[key]; {
 		case key != serializeTypeOption:
 			return Capabilities, i18n.Errorf("client.%s: the only option of the driver wire is %s; "+
-				"use --driver client-java for the settings of Java's client", key, serializeTypeOption)
+				"use %s client-java for the settings of Java's client", key, serializeTypeOption, option.Driver)
 		case value != "JSON" && value != "ROCKETMQ":
 			return Capabilities, i18n.Errorf("client.%s: want JSON or ROCKETMQ (binary), not %q", key, value)
 		}

@@ -9,6 +9,7 @@ import (
 	"os"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
 	"rmqbench/workloads/driver"
@@ -18,7 +19,7 @@ import (
 
 // SecretKeyEnv is the environment variable from which rmqbench fills Credentials.SecretKey, and which
 // error messages recommend. A command line would be visible to all users of the machine.
-const SecretKeyEnv = "RMQBENCH_SECRET_KEY"
+const SecretKeyEnv = option.SecretKeyEnv
 
 // Access says how the clients of a run sign and encrypt their requests.
 type Access struct {
@@ -51,15 +52,15 @@ func checkComplete(a *profiles.Access) error {
 	switch {
 	case a.AccessKey != "" && a.SecretKey == "":
 		return i18n.Errorf("the secret key of %s is missing: put it into the environment variable %s, "+
-			"or into a profile file as secretKey", a.AccessKey, SecretKeyEnv)
+			"or into a profile file as secretKey", a.AccessKey, option.SecretKey)
 	case a.AccessKey == "" && a.SecretKey != "":
-		return i18n.Errorf("there is a secretKey without an accessKey: add --set accessKey=NAME")
+		return i18n.Errorf("there is a secretKey without an accessKey: add %s accessKey=NAME", option.Set)
 	case a.CA != "" && !a.TLS:
-		return i18n.Errorf("tlsCA needs TLS: add --set tls=true")
+		return i18n.Errorf("tlsCA needs TLS: add %s tls=true", option.Set)
 	case (a.Cert == "") != (a.Key == ""):
 		return i18n.Errorf("a client certificate needs both tlsCert=FILE and tlsKey=FILE")
 	case a.Cert != "" && !a.TLS:
-		return i18n.Errorf("tlsCert needs TLS: add --set tls=true")
+		return i18n.Errorf("tlsCert needs TLS: add %s tls=true", option.Set)
 	}
 	return nil
 }
@@ -67,8 +68,8 @@ func checkComplete(a *profiles.Access) error {
 func checkUser(p *profiles.Profile, broker map[string]string) error {
 	err := p.CheckUser(broker)
 	if errors.Is(err, target.ErrNoUser) {
-		return i18n.Errorf("%w: add --set accessKey=NAME, and a secret key in %s; the brokers are started with that user",
-			err, SecretKeyEnv)
+		return i18n.Errorf("%w: add %s accessKey=NAME, and a secret key in %s; the brokers are started with that user",
+			err, option.Set, option.SecretKey)
 	}
 	return err
 }
@@ -128,9 +129,9 @@ func CheckDriver(p *profiles.Profile, name string, capabilities driver.Capabilit
 	switch {
 	case !capabilities.SkipsTLSVerification:
 	case p.Access.CA != "":
-		return usage.Errorf("tlsCA: the driver %s does not verify certificates; omit tlsCA, or use --driver wire", name)
+		return usage.Errorf("tlsCA: the driver %s does not verify certificates; omit tlsCA, or use %s wire", name, option.Driver)
 	case p.Access.Cert != "":
-		return usage.Errorf("tlsCert: the driver %s cannot present a certificate; use --driver wire", name)
+		return usage.Errorf("tlsCert: the driver %s cannot present a certificate; use %s wire", name, option.Driver)
 	}
 	return nil
 }

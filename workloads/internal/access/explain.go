@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
@@ -27,12 +28,11 @@ func Explain(err error, p *profiles.Profile) error {
 func adviseOnCredentials(err error, p *profiles.Profile) i18n.Message {
 	switch {
 	case errors.Is(err, driver.ErrUnauthenticated) && p.Access.AccessKey == "":
-		return i18n.Sprintf("the cluster has access control: add --set accessKey=NAME, and put the secret key of that "+
-			"user into %s",
-			SecretKeyEnv)
+		return i18n.Sprintf("the cluster has access control: add %s accessKey=NAME, and put the secret key of that "+
+			"user into %s", option.Set, option.SecretKey)
 	case errors.Is(err, driver.ErrUnauthenticated):
 		return i18n.Sprintf("access control does not know the user: check accessKey, and the secret key in %s or the profile",
-			SecretKeyEnv)
+			option.SecretKey)
 	case !errors.Is(err, driver.ErrForbidden):
 		return i18n.None
 	case !p.IsRocketMQ():
@@ -43,9 +43,9 @@ func adviseOnCredentials(err error, p *profiles.Profile) i18n.Message {
 			"producers need Pub on their topic, and consumers Sub on their topic and group")
 	}
 
-	return i18n.Sprintf("access control denies the request: docs/reference/security.md lists the permissions that rmqbench " +
-		"needs; an account that may only publish and subscribe can use existing topics and groups in client-only mode, " +
-		"with --set provision=false")
+	return i18n.Sprintf("access control denies the request: docs/reference/security.md lists the permissions that rmqbench "+
+		"needs; an account that may only publish and subscribe can use existing topics and groups in client-only mode, "+
+		"with %s provision=false", option.Set)
 }
 
 func adviseOnTLS(err error, a *profiles.Access) i18n.Message {
@@ -53,13 +53,14 @@ func adviseOnTLS(err error, a *profiles.Access) i18n.Message {
 	case isCertificateRefused(err) && a.Cert != "":
 		return i18n.Sprintf("the cluster does not accept the certificate in tlsCert: check its issuer and its validity")
 	case isCertificateRefused(err):
-		return i18n.Sprintf("the cluster requires a client certificate: add --set tls=true --set tlsCert=FILE --set tlsKey=FILE")
+		return i18n.Sprintf("the cluster requires a client certificate: add %s tls=true %s tlsCert=FILE %s tlsKey=FILE",
+			option.Set, option.Set, option.Set)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return i18n.Sprintf("no authority in tlsCA has signed the cluster's certificate")
 	case a.TLS && (errors.As(err, new(tls.RecordHeaderError)) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
 		return i18n.Sprintf("the cluster does not use TLS: omit tls=true")
 	case !a.TLS && errors.Is(err, wire.ErrConnectionClosed):
-		return i18n.Sprintf("the cluster closes connections: if it requires TLS, add --set tls=true")
+		return i18n.Sprintf("the cluster closes connections: if it requires TLS, add %s tls=true", option.Set)
 	}
 	return i18n.None
 }

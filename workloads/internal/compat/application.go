@@ -2,6 +2,7 @@ package compat
 
 import (
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
 )
@@ -15,11 +16,11 @@ func checkApplication(plan *workloads.Plan, p *profiles.Profile) error {
 	case !p.IsRocketMQ():
 		return i18n.Errorf("`watch` and `match` work only with RocketMQ, and the cluster %s is %s", p.Name, p.System.String())
 	case p.StartsNodes():
-		return i18n.Errorf("a workload with `watch` or `match` tests an application, which cannot be connected to nodes that " +
-			"the run starts: start a cluster first (`rmqbench cluster up` or `refbroker dev`), connect the application to it, " +
-			"and add --namesrv HOST:PORT")
+		return i18n.Errorf("a workload with `watch` or `match` tests an application, which cannot be connected to nodes that "+
+			"the run starts: start a cluster first (`rmqbench cluster up` or `refbroker dev`), connect the application to it, "+
+			"and add %s HOST:PORT", option.Namesrv)
 	case len(plan.Watched) > 0 && p.NamesOnlyProxies() && p.Protocol == profiles.GRPC:
-		return i18n.Errorf("`watch` reads offsets from the brokers, and gRPC does not show them: add --namesrv HOST:PORT")
+		return i18n.Errorf("`watch` reads offsets from the brokers, and gRPC does not show them: add %s HOST:PORT", option.Namesrv)
 	}
 	return nil
 }

@@ -71,15 +71,15 @@ func findProxyExcess(plan *workloads.Plan, p *profiles.Profile) i18n.Message {
 		key := len(group.LongestKey())
 
 		if limit := proxyLimit(p, "maxUserPropertySize", 16<<10); limit > 0 && bytes > limit {
-			return i18n.Sprintf("producer group %s: the key, tag and properties of a message have up to %d bytes, and over gRPC "+
+			return i18n.Sprintf("producer group %s: the key, tag and properties of a message have up to %d {byte|bytes}, and over gRPC "+
 				"the proxy's maxUserPropertySize allows %d; shorten them, or raise that setting", group.Name, bytes, limit)
 		}
 		if limit := proxyLimit(p, "userPropertyMaxNum", 128); limit > 0 && properties > limit {
-			return i18n.Sprintf("producer group %s: a message has up to %d properties, and over gRPC the proxy's "+
+			return i18n.Sprintf("producer group %s: a message has up to %d {property|properties}, and over gRPC the proxy's "+
 				"userPropertyMaxNum allows %d; leave some out, or raise that setting", group.Name, properties, limit)
 		}
 		if limit := proxyLimit(p, "maxMessageGroupSize", 64); limit > 0 && group.Ordered && key >= limit {
-			return i18n.Sprintf("producer group %s: the keys of its ordered messages have up to %d bytes, and over gRPC the "+
+			return i18n.Sprintf("producer group %s: the keys of its ordered messages have up to %d {byte|bytes}, and over gRPC the "+
 				"proxy's maxMessageGroupSize allows %d; shorten them, or raise that setting", group.Name, key, limit-1)
 		}
 	}

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -15,10 +16,11 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 	case p.ClientOnly():
 		return checkNeedsNoAdmin(plan, p)
 	case plan.ConsumesOnly():
-		return i18n.Errorf("no phase has `arrivals`, so the workload only consumes, and the topics that a run creates are empty: " +
-			"use existing ones with --namesrv HOST:PORT --set provision=false, or give a phase `arrivals`")
+		return i18n.Errorf("no phase has `arrivals`, so the workload only consumes, and the topics that a run creates are empty: "+
+			"use existing ones with %s HOST:PORT %s provision=false, or give a phase `arrivals`", option.Namesrv, option.Set)
 	case p.NamesOnlyProxies():
-		return i18n.Errorf("provision=true needs a name server, because proxies accept no admin requests: add --namesrv HOST:PORT")
+		return i18n.Errorf("provision=true needs a name server, because proxies accept no admin requests: add %s HOST:PORT",
+			option.Namesrv)
 	case len(p.SharedGroups) > 0 && !plan.LoadsApplication():
 		return i18n.Errorf("allowSharedGroups applies only with provision=false; otherwise a run has groups of its own")
 	}
@@ -29,7 +31,7 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 func checkNeedsNoAdmin(plan *workloads.Plan, p *profiles.Profile) error {
 	advice := i18n.Sprintf("use an account with admin rights, without provision=false")
 	if !p.NamesNameServers() {
-		advice = i18n.Sprintf("add --namesrv HOST:PORT, and use an account with admin rights")
+		advice = i18n.Sprintf("add %s HOST:PORT, and use an account with admin rights", option.Namesrv)
 	}
 
 	switch {
@@ -37,10 +39,10 @@ func checkNeedsNoAdmin(plan *workloads.Plan, p *profiles.Profile) error {
 		return i18n.Errorf("maxDisk cannot be watched in client-only mode: omit it, or %s", advice)
 	case plan.Broker[inforce.DelayTable] != "":
 		return i18n.Errorf("the workload's messageDelayLevel cannot be verified in client-only mode: "+
-			"declare the brokers' own with --set 'broker={}' --set 'broker.messageDelayLevel=1s 5s …', or %s", advice)
+			"declare the brokers' own with %s 'broker={}' %s 'broker.messageDelayLevel=1s 5s …', or %s", option.Set, option.Set, advice)
 	case len(inforce.RequiredOfExternal(plan)) > 0:
 		return i18n.Errorf("the workload has broker settings, which cannot be verified in client-only mode: "+
-			"run without them (--set 'broker={}'), or %s", advice)
+			"run without them (%s 'broker={}'), or %s", option.Set, advice)
 	}
 
 	unsupported := func(f workloads.Feature) i18n.Message {

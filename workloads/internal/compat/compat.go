@@ -94,7 +94,7 @@ func checkRocketMQLimits(plan *workloads.Plan) error {
 			return i18n.Errorf("producer group %s: %w", g.Name, err)
 		}
 		if g.Compression != "" && g.Size.UpperBound() < float64(g.MinCompressed()) {
-			return i18n.Errorf("producer group %s: RocketMQ's producers compress only bodies of at least %d bytes; "+
+			return i18n.Errorf("producer group %s: RocketMQ's producers compress only bodies of at least %d {byte|bytes}; "+
 				"raise `size`, or leave out `compression`", g.Name, g.MinCompressed())
 		}
 	}

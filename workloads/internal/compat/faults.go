@@ -48,7 +48,8 @@ func omitUnsupportedFaults(
 	var warnings []i18n.Message
 	for _, action := range slices.Sorted(maps.Keys(counts)) {
 		plan.RemoveFaults(action)
-		warnings = append(warnings, i18n.Coded("fault.omitted", "%d of %d faults were omitted, because %s is not possible here: %s",
+		warnings = append(warnings, i18n.Coded("fault.omitted", "%d of %d {fault|faults} {1:was|were} omitted, "+
+			"because %s is not possible here: %s",
 			counts[action], len(planned), i18n.Term(string(action)), reasons[action]))
 	}
 	return warnings

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -13,8 +14,8 @@ import (
 func checkProxies(plan *workloads.Plan, p *profiles.Profile) error {
 	switch {
 	case p.Protocol == profiles.GRPC && !p.UsesProxy():
-		return i18n.Errorf("gRPC needs a proxy, and profile %s has none: use --profile go-proxy, "+
-			"or --endpoint HOST:PORT for a running one", p.Name)
+		return i18n.Errorf("gRPC needs a proxy, and profile %s has none: use %s go-proxy, "+
+			"or %s HOST:PORT for a running one", p.Name, option.Profile, option.Endpoint)
 	case p.Protocol != profiles.Remoting:
 		return nil
 	case p.ServesOnlyGRPC():
@@ -36,9 +37,9 @@ func LocalModeAdvice(p *profiles.Profile) i18n.Message {
 func GRPCAdvice(p *profiles.Profile) i18n.Message {
 	speakers := drivers.Speaking(profiles.GRPC)
 	if p.StartsNodes() {
-		return i18n.Sprintf("use --set protocol=grpc with --driver %s", speakers)
+		return i18n.Sprintf("use %s protocol=grpc with %s %s", option.Set, option.Driver, speakers)
 	}
-	return i18n.Sprintf("use the proxy's gRPC port (8081 by default) as the endpoint, with --driver %s", speakers)
+	return i18n.Sprintf("use the proxy's gRPC port (8081 by default) as the endpoint, with %s %s", option.Driver, speakers)
 }
 
 // RemotingProxyCapabilities describes the remoting port of a proxy of p that lacks some features.

@@ -12,6 +12,7 @@ import (
 
 	"rmqbench/internal/filter"
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
 	"rmqbench/workloads/driver"
@@ -89,8 +90,9 @@ func Find(name string, own ...driver.Spec) (driver.Spec, error) {
 
 // removedError explains how to get what a former driver for gRPC did.
 func removedError(name, successor string) error {
-	return usage.Errorf("there is no driver %s any more, because the endpoint decides the protocol: use --driver %s, "+
-		"and give --endpoint a proxy's gRPC port, or add --set protocol=grpc if the profile starts the proxy", name, successor)
+	return usage.Errorf("there is no driver %s any more, because the endpoint decides the protocol: use %s %s, "+
+		"and give %s a proxy's gRPC port, or add %s protocol=grpc if the profile starts the proxy",
+		name, option.Driver, successor, option.Endpoint, option.Set)
 }
 
 // checkOwn returns a usage error if the Spec of a caller's driver lacks what a run needs.
@@ -190,8 +192,8 @@ func Capabilities(spec driver.Spec, p *profiles.Profile) (driver.Capabilities, e
 		return driver.Capabilities{}, unreachableError(spec, p)
 	}
 	if p.Protocol != "" && !Speaks(spec, p.Protocol) {
-		return driver.Capabilities{}, i18n.Errorf("the driver %s does not speak %s: use --driver %s",
-			spec.Name, p.Protocol, Speaking(p.Protocol))
+		return driver.Capabilities{}, i18n.Errorf("the driver %s does not speak %s: use %s %s",
+			spec.Name, p.Protocol, option.Driver, Speaking(p.Protocol))
 	}
 
 	return spec.Capabilities(Options(p, wire.Access{}, nil, nil))
@@ -204,15 +206,15 @@ func unreachableError(spec driver.Spec, p *profiles.Profile) error {
 		suffix = "-single"
 	}
 
-	advice := []string{"--driver " + strings.Join(namesOf(reaching(p)), "|")}
+	advice := []i18n.Message{i18n.Sprintf("%s %s", option.Driver, strings.Join(namesOf(reaching(p)), "|"))}
 	for _, system := range spec.Systems {
 		if _, err := profiles.Load(system + suffix); err == nil {
-			advice = append(advice, "--profile "+system+suffix)
+			advice = append(advice, i18n.Sprintf("%s %s", option.Profile, system+suffix))
 		}
 	}
 
 	return i18n.Errorf("profile %s runs %s, which the driver %s cannot reach: use %s",
-		p.Name, p.System, spec.Name, i18n.Join(i18n.Plains(advice), " or "))
+		p.Name, p.System, spec.Name, i18n.Join(advice, " or "))
 }
 
 // CompileSQL compiles an SQL92 filter as RocketMQ's brokers do.

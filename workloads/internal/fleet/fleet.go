@@ -21,6 +21,7 @@ import (
 
 	"rmqbench/internal/child"
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/load"
@@ -67,7 +68,7 @@ func (f *Fleet) CheckTarget(p *profiles.Profile) error {
 		return nil
 	}
 	return refuseLocalNodes(p, usage.Errorf("profile %s starts its nodes on this machine, where other machines cannot reach them: "+
-		"name a running cluster with --namesrv or --endpoint, or omit --listen", p.Name))
+		"name a running cluster with %s or %s, or omit %s", p.Name, option.Namesrv, option.Endpoint, option.Listen))
 }
 
 // refuseLocalNodes returns refusal if p starts its nodes. They listen on loopback, which no generator elsewhere can reach.

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/access"
@@ -44,7 +45,7 @@ func NewRemote(n int, image string) *Remote { return &Remote{generators: n, imag
 // CheckTarget returns a usage error if pods cannot reach the target of a profile.
 func (r *Remote) CheckTarget(p *profiles.Profile) error {
 	return refuseLocalNodes(p, usage.Errorf("profile %s starts its nodes on this machine, where pods cannot reach them: "+
-		"name a running cluster with --namesrv or --endpoint, or use --on local", p.Name))
+		"name a running cluster with %s or %s, or use %s local", p.Name, option.Namesrv, option.Endpoint, option.On))
 }
 
 // AddJob returns a usage error if the generators cannot run a job, and otherwise adds its secret keys to Secrets.

@@ -38,14 +38,14 @@ func (c Cluster) WarnOfSmallBatches(plan *workloads.Plan) (warnings []i18n.Messa
 
 		if count > maxCount {
 			warnings = append(warnings, i18n.Coded("batch.countLimit",
-				"consumer group %s gets batches of at most %d messages instead of %d, because %s; %s",
+				"consumer group %s gets batches of at most %d {message|messages} instead of %d, because %s; %s",
 				group.Name, maxCount, group.Batch, countSource, c.adviseRaising(pullCountLimit, count)))
 		}
 
 		// The advice leaves room for messages that are larger than the mean.
 		if size := meanRecordSize(plan, group.Topic); count*size > maxBytes {
 			warnings = append(warnings, i18n.Coded("batch.bytesLimit",
-				"consumer group %s gets batches of at most about %d messages instead of %d, because %s; %s",
+				"consumer group %s gets batches of at most about %d {message|messages} instead of %d, because %s; %s",
 				group.Name, max(1, maxBytes/size), group.Batch, bytesSource,
 				c.adviseRaising(pullBytesLimit, min(2*count*size, math.MaxInt32))))
 		}

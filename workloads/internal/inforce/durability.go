@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
@@ -82,6 +83,6 @@ func CheckPromise(promise target.Promise, want profiles.Durability) error {
 
 	given := results.Durability{Settings: secret.ConcealSettings(promise.Settings)}
 	return usage.Errorf(
-		"the cluster gives durability=%s (%s), which is less than %s: change these settings, or omit --set durability",
-		string(promise.Level), given.SettingsText(), string(want))
+		"the cluster gives durability=%s (%s), which is less than %s: change these settings, or omit %s durability",
+		string(promise.Level), given.SettingsText(), string(want), option.Set)
 }

@@ -13,6 +13,7 @@ import (
 	"strconv"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/internal/properties"
 	"rmqbench/internal/secret"
 	"rmqbench/profiles"
@@ -63,8 +64,8 @@ func (c Started) Verify(plan *workloads.Plan) (ignored []results.IgnoredSetting,
 
 // Verify implements Target. It compares each broker with what the workload needs and what the user has declared.
 func (c External) Verify(plan *workloads.Plan) (ignored []results.IgnoredSetting, _ error) {
-	advice := i18n.Sprintf("rmqbench does not change an external cluster: " +
-		"change its brokers, or run without the workload's settings (--set 'broker={}')")
+	advice := i18n.Sprintf("rmqbench does not change an external cluster: "+
+		"change its brokers, or run without the workload's settings (%s 'broker={}')", option.Set)
 	required := RequiredOfExternal(plan)
 	if len(required) > 0 && BrokerSettings(c.Nodes) == nil {
 		return nil, i18n.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
@@ -183,7 +184,7 @@ func isReportingBroker(n results.Node) bool {
 type sizeAdvice func(bytes int) i18n.Message
 
 func adviseOverride(bytes int) i18n.Message {
-	return i18n.Sprintf("add --set broker.maxMessageSize=%d", 2*bytes)
+	return i18n.Sprintf("add %s broker.maxMessageSize=%d", option.Set, 2*bytes)
 }
 
 func adviseOperator(int) i18n.Message { return i18n.Sprintf("raise it there") }
@@ -203,7 +204,8 @@ func checkMessageSize(plan *workloads.Plan, node i18n.Message, limit string, adv
 			continue
 		}
 
-		return usage.Errorf("producer group %s sends %d bytes at once, and maxMessageSize of %s is %d: %s, or lower size or batch",
+		return usage.Errorf("producer group %s sends %d {byte|bytes} at once, and maxMessageSize of %s is %d: %s, "+
+			"or lower size or batch",
 			producer.Name, bytes, node, maxBytes, advise(bytes))
 	}
 
@@ -217,7 +219,8 @@ func checkPullBatch(plan *workloads.Plan, n results.Node) error {
 	hasLimit := err == nil
 	for _, c := range plan.Consumers {
 		if hasLimit && c.PullBatch > limit {
-			return usage.Errorf("consumer group %s pulls %d messages at once, and %s of %s is %d: raise that, or lower `pullBatch`",
+			return usage.Errorf("consumer group %s pulls %d {message|messages} at once, and %s of %s is %d: raise that, "+
+				"or lower `pullBatch`",
 				c.Name, c.PullBatch, key, n.Name, limit)
 		}
 	}

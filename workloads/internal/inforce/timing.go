@@ -47,7 +47,7 @@ func (c Cluster) Timing(plan *workloads.Plan, protocol profiles.Protocol) (map[s
 	levels := len(payload.DelayLevels(timing[DelayTable])) - 1
 	for _, p := range plan.Producers {
 		if p.Delay.Level > levels {
-			return nil, usage.Errorf("producer group %s uses delay level %d, and messageDelayLevel has only %d levels",
+			return nil, usage.Errorf("producer group %s uses delay level %d, and messageDelayLevel has only %d {level|levels}",
 				p.Name, p.Delay.Level, levels)
 		}
 	}

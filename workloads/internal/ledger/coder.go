@@ -116,7 +116,7 @@ func (r *reader) failed() bool { return r.err != nil }
 
 func (r *reader) fail(cause error) {
 	if r.err == nil {
-		r.err = i18n.Errorf("%w, with %d bytes left: the file is damaged", cause, len(r.buf))
+		r.err = i18n.Errorf("%w, with %d {byte|bytes} left: the file is damaged", cause, len(r.buf))
 	}
 	r.buf = nil
 }

@@ -60,7 +60,7 @@ func readStateFS(files fs.FS, dir string) (*state, error) {
 		return nil, i18n.Errorf("read the ledger: %w", err)
 	}
 	if info.Size() > maxFileSize || !info.Mode().IsRegular() {
-		return nil, i18n.Errorf("read the ledger %s of %d bytes: %w", path, info.Size(), errBadFile)
+		return nil, i18n.Errorf("read the ledger %s of %d {byte|bytes}: %w", path, info.Size(), errBadFile)
 	}
 
 	encoded, err := fs.ReadFile(files, results.LedgerFile)

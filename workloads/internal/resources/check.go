@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/workloads"
 )
 
@@ -13,7 +14,7 @@ var (
 	// or the transaction checks of others.
 	ErrInUse = i18n.Errorf("rmqbench would take messages that are meant for others")
 	// ErrOtherCluster is wrapped by the error of a run whose topic is not in the cluster under test.
-	ErrOtherCluster = i18n.Errorf("check --set cluster, or use a topic that only that cluster has")
+	ErrOtherCluster = i18n.Errorf("check %s cluster, or use a topic that only that cluster has", option.Set)
 )
 
 // Check refuses a run that would change an existing group, or could not leave alone what the
@@ -45,7 +46,7 @@ func checkConsumer(group Resource, consumer *workloads.Consumer, overGRPC bool) 
 	case !group.Own && group.Does(SwitchToPop):
 		// Setting the mode back at the end would not do, because the run may be killed.
 		return i18n.Errorf("this driver pops only if it changes the request mode of consumer group %s on the brokers, "+
-			"and the group is not the run's own: use --driver wire, or a run with admin rights", group.Name)
+			"and the group is not the run's own: use %s wire, or a run with admin rights", group.Name, option.Driver)
 	case group.MayReceiveAll():
 		return nil
 	case consumer.Pops(overGRPC):
@@ -78,7 +79,7 @@ func (s Set) checkConsumesOnly(plan *workloads.Plan) error {
 
 	if isRefused {
 		return i18n.Errorf("the workload only consumes, and what it receives is gone for the other users of its groups: "+
-			"if no application needs those messages, allow that with --set allowSharedGroups=%s", strings.Join(names, ","))
+			"if no application needs those messages, allow that with %s allowSharedGroups=%s", option.Set, strings.Join(names, ","))
 	}
 	return nil
 }
@@ -91,7 +92,7 @@ func (r Resource) Refuse(why i18n.Message) error {
 // Advice says how to run without taking the messages of others from a consumer group.
 func (r Resource) Advice() i18n.Message {
 	return i18n.Coded("group.advice", "use a topic and a group that only rmqbench uses or, if no application needs the "+
-		"messages of this group, allow consuming them with --set allowSharedGroups=%s", r.PlanName)
+		"messages of this group, allow consuming them with %s allowSharedGroups=%s", option.Set, r.PlanName)
 }
 
 // RefuseTransactions returns the error for a producer group in which others may have open
@@ -99,7 +100,7 @@ func (r Resource) Advice() i18n.Message {
 func (r Resource) RefuseTransactions() error {
 	return i18n.Errorf("%w: all gRPC producers of topic %s are in one producer group, so the run would get an application's "+
 		"transaction checks, and the broker would discard those messages; use the remoting protocol or, if no application "+
-		"sends transactional messages to this topic, add %s to --set allowSharedGroups", ErrInUse, r.Name, r.Topic)
+		"sends transactional messages to this topic, add %s to %s allowSharedGroups", ErrInUse, r.Name, r.Topic, option.Set)
 }
 
 // Locate returns a copy of s in which the existing topics and their groups have the clusters that

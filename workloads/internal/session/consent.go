@@ -76,7 +76,7 @@ func describeForeign(cfg *Config) []i18n.Message {
 	if len(shared) == 0 || foreign == 0 {
 		return nil
 	}
-	return []i18n.Message{i18n.Coded("group.consumedForeign", "%d messages that the run did not send were received; "+
+	return []i18n.Message{i18n.Coded("group.consumedForeign", "%d {message|messages} that the run did not send were received; "+
 		"allowSharedGroups lets it consume them in %s", foreign, results.ListNames(shared))}
 }
 

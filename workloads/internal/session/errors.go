@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -60,15 +61,15 @@ func loadStartError(err error, exit *profiles.Exit) error {
 // explainSetupError adds advice to an error from the checks before the load. It returns other errors unchanged.
 func explainSetupError(err error, plan *workloads.Plan, p *profiles.Profile) error {
 	asTheyAre := i18n.Sprintf(
-		"; client-only mode uses the workload's names as they are, with namespace%% before them if --set namespace is given")
+		"; client-only mode uses the workload's names as they are, with namespace%% before them if %s namespace is given", option.Set)
 	var help i18n.Message
 	switch {
 	case errors.Is(err, driver.ErrMessageType):
 		help = i18n.Sprintf("Use a topic of the type that the producers send (mqadmin updateTopic -a +message.type=TYPE), " +
 			"or change their `ordered`, `delay` or `transaction`")
 	case errors.Is(err, driver.ErrNoTopic) && plan.TestsApplication():
-		help = i18n.Sprintf("A run does not create the topics of `watch` and `match`. Write the names that the application uses, " +
-			"add --set namespace if it has one, or have the topic created (mqadmin updateTopic)")
+		help = i18n.Sprintf("A run does not create the topics of `watch` and `match`. Write the names that the application uses, "+
+			"add %s namespace if it has one, or have the topic created (mqadmin updateTopic)", option.Set)
 	case !p.ClientOnly():
 		return err
 	case errors.Is(err, driver.ErrNoTopic):

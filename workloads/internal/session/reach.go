@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -93,18 +94,20 @@ func adviseOnPort(cfg *Config, p *port, hasOther bool) (advice i18n.Message) {
 	switch {
 	case p.found == p.want, p.found == wire.ServiceSecured && p.want != wire.ServiceGRPC: // the first request reports the denial
 	case p.key == "namesrv" && p.found == wire.ServiceGRPC:
-		advice = i18n.Sprintf("use --endpoint %s in place of namesrv, with --driver %s", p.address, drivers.Speaking(profiles.GRPC))
+		advice = i18n.Sprintf("use %s %s in place of namesrv, with %s %s",
+			option.Endpoint, p.address, option.Driver, drivers.Speaking(profiles.GRPC))
 	case p.key == "namesrv" && p.found == wire.ServiceProxy:
-		advice = i18n.Sprintf("use --endpoint %s in place of namesrv", p.address)
+		advice = i18n.Sprintf("use %s %s in place of namesrv", option.Endpoint, p.address)
 	case drivers.ProtocolOf(p.found) != "":
 		advice = adviseOnProtocol(cfg, drivers.ProtocolOf(p.found), hasOther)
 	case p.found == wire.ServiceNameServer:
-		advice = i18n.Sprintf("use --namesrv %s in place of endpoint, or give the address of a proxy", p.address)
+		advice = i18n.Sprintf("use %s %s in place of endpoint, or give the address of a proxy", option.Namesrv, p.address)
 	case p.key == "namesrv" && p.found == wire.ServiceHTTP:
 		return i18n.Sprintf("give the HOST:PORT of a name server, or the whole URL of an address server, "+
 			"as in http://%s/rocketmq/nsaddr; %s", p.address, defaults)
 	default:
-		return i18n.Sprintf("use --namesrv HOST:PORT for a name server, or --endpoint HOST:PORT for a proxy; %s", defaults)
+		return i18n.Sprintf("use %s HOST:PORT for a name server, or %s HOST:PORT for a proxy; %s",
+			option.Namesrv, option.Endpoint, defaults)
 	}
 
 	switch {
@@ -115,7 +118,7 @@ func adviseOnPort(cfg *Config, p *port, hasOther bool) (advice i18n.Message) {
 	}
 
 	if p.overTLS {
-		return i18n.Sprintf("%sit requires TLS, so add --set tls=true", advice)
+		return i18n.Sprintf("%sit requires TLS, so add %s tls=true", advice, option.Set)
 	}
 	return i18n.Sprintf("%sit does not use TLS, so omit tls=true", advice)
 }
@@ -133,10 +136,10 @@ func adviseOnProtocol(cfg *Config, found profiles.Protocol, isMixed bool) i18n.M
 		return i18n.Sprintf("another endpoint serves %s, and a run has one protocol; give the same kind of port of each proxy",
 			cfg.protocol())
 	case !drivers.Speaks(cfg.Driver, found):
-		return i18n.Sprintf("use --driver %s, or give the driver %s %s", drivers.Speaking(found), cfg.Driver.Name, ownPort)
+		return i18n.Sprintf("use %s %s, or give the driver %s %s", option.Driver, drivers.Speaking(found), cfg.Driver.Name, ownPort)
 	}
-	return i18n.Sprintf("the run is set to %s, so give %s, or use --set protocol=%s",
-		cfg.protocol(), ownPort, strings.ToLower(string(found)))
+	return i18n.Sprintf("the run is set to %s, so give %s, or use %s protocol=%s",
+		cfg.protocol(), ownPort, option.Set, strings.ToLower(string(found)))
 }
 
 // checkMasters returns a usage error if one of the masters, by broker name, accepts no connection from here.
@@ -146,8 +149,8 @@ func checkMasters(ctx context.Context, masters map[string]string) error {
 		conn, err := dialer.DialContext(ctx, "tcp", masters[name])
 		if err != nil {
 			return usage.Errorf("the name server advertises %s for %s, which cannot be reached from here (%w): start that broker, "+
-				"set its brokerIP1 to an address that clients can reach, or go through a proxy with --endpoint HOST:PORT and no namesrv",
-				masters[name], name, cmp.Or(context.Cause(ctx), err))
+				"set its brokerIP1 to an address that clients can reach, or go through a proxy with %s HOST:PORT and no namesrv",
+				masters[name], name, cmp.Or(context.Cause(ctx), err), option.Endpoint)
 		}
 		_ = conn.Close()
 	}
@@ -289,6 +292,6 @@ func checkHandshake(ctx context.Context, cfg *Config, cluster profiles.Cluster) 
 	}
 
 	return i18n.Errorf("%s accepts connections, but does not respond like a broker of %s: check that this is its port for clients "+
-		"(%d by default), and whether it requires --set tls=true or --set accessKey=NAME (%w)",
-		strings.Join(addresses, ", "), cfg.Profile.System, cfg.Driver.Port, err)
+		"(%d by default), and whether it requires %s tls=true or %s accessKey=NAME (%w)",
+		strings.Join(addresses, ", "), cfg.Profile.System, cfg.Driver.Port, option.Set, option.Set, err)
 }

@@ -1,7 +1,7 @@
-// Package usage marks the errors that the input of a run causes, and words them for their reader.
+// Package usage marks the errors that the input of a run causes, and tells a program which options they concern.
 //
-// Every message is written once, for the command line, and that text is its key in the catalog of translations. A program
-// that calls package runner has no flags, so WithoutFlags names the options that stand for them.
+// Every message is written once, for the command line, with its flags as arguments from package option. A program
+// that calls package runner has no flags, so WithOptions adds the fields that stand for them.
 //
 // The package has no state.
 package usage

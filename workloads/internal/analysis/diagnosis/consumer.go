@@ -128,7 +128,7 @@ func (g *groupLoad) explainBacklog() (finding results.Finding, ok bool) {
 		finding.Part = strconv.Itoa(number)
 	case isHot && hasSpareThreads && isBoundToQueues:
 		finding = newFinding(results.CauseHotQueue, g.Topic, i18n.Sprintf("queue %s is hot", name),
-			i18n.Sprintf("it is one of %d queues and has %s of the messages, which wait %s for group %s",
+			i18n.Sprintf("it is one of %d {queue|queues} and has %s of the messages, which wait %s for group %s",
 				queues, i18n.Percent(ratio(queue.Count, g.total.Count)), i18n.Micros(g.meanWait(queue)), g.Name),
 			i18n.Sprintf("choose keys that are spread more evenly; more members do not help a single queue"))
 		finding.Part = name

@@ -102,7 +102,7 @@ func (r *deliveryReview) measureDispatch() (evidence i18n.Message, isLate, isKno
 	bytesPerMicrosecond := ratio(float64(r.sends.CompletedBytes+recordOverhead*r.sends.Completed), r.samples.length)
 	hasBacklog := undispatched.value() > 0 && undispatched.value() >= bytesPerMicrosecond*wait/2
 	if hasBacklog {
-		evidence = i18n.Sprintf("it had not dispatched %s bytes on average", i18n.Count(int64(undispatched.value())))
+		evidence = i18n.Sprintf("it had not dispatched %s {byte|bytes} on average", i18n.Count(int64(undispatched.value())))
 	}
 
 	// Even a prompt dispatch leaves the newest message as old as the time between two sends.

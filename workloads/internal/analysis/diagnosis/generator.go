@@ -93,10 +93,10 @@ func (p *phaseEvidence) windowFindings() (found []candidate) {
 
 		switch {
 		case wasMostlyGenerator || lackedCPU:
-			evidence := i18n.Sprintf("it used %.1f of %d cores", window.CPU, window.CPUs)
+			evidence := i18n.Sprintf("it used %.1f of %d {core|cores}", window.CPU, window.CPUs)
 			found = append(found, p.blameGenerator(p.sends.Latency.Mean, what, evidence, p.adviseMoreCPU()))
 		case wasMostlyMax:
-			evidence := i18n.Sprintf("it had its limit of %d sends in flight", window.Max)
+			evidence := i18n.Sprintf("it had its limit of %d {send|sends} in flight", window.Max)
 			found = append(found, p.blameGenerator(p.sends.Latency.Mean, what, evidence, i18n.Sprintf("raise maxInFlight or count")))
 		}
 	}

@@ -77,7 +77,7 @@ func (g overloadedGroup) explainWatched(progress *results.GroupProgress) results
 		return finding(i18n.Sprintf("it manages %s", i18n.Rate(g.Rate)),
 			i18n.Sprintf("give it %.1f times as many members; the brokers do not list how many it has", g.PeakInflow/g.Rate))
 	case g.queues > 0 && g.QueuesBehind < g.queuesOfBusiestMembers():
-		return finding(i18n.Sprintf("only %d of its %d queues have a backlog", g.QueuesBehind, g.queues),
+		return finding(i18n.Sprintf("only %d of its %d {queue|queues} {1:has|have} a backlog", g.QueuesBehind, g.queues),
 			i18n.Sprintf("look for a hot key, a slow member or a message that hangs; more members do not help a single queue"))
 	}
 
@@ -94,7 +94,7 @@ func (g overloadedGroup) explainMembers(cause results.Cause) results.Finding {
 	needed := max(g.activeMembers()+1, int(math.Ceil(g.PeakInflow/each)))
 	evidence := g.describeLimit().And(g.describeRise())
 	needsMembers := func(members int, next i18n.Message) results.Finding {
-		what := i18n.Sprintf("%s, and needs %d members instead of %d", g.describeOnset(), members, g.Members)
+		what := i18n.Sprintf("%s, and needs %d {member|members} instead of %d", g.describeOnset(), members, g.Members)
 		return newFinding(cause, g.name, what, evidence, next)
 	}
 
@@ -103,25 +103,27 @@ func (g overloadedGroup) explainMembers(cause results.Cause) results.Finding {
 	switch balanced := divideUp(g.queues, max(1, queuesPerMember)); {
 	case g.queues == 0, queuesPerMember > 0 && balanced <= needed:
 		return needsMembers(needed,
-			i18n.Sprintf("run %d members, or give each more threads (consumeThreadMin in Java's client)", needed))
+			i18n.Sprintf("run %d {member|members}, or give each more threads (consumeThreadMin in Java's client)", needed))
 	case queuesPerMember > 0:
-		return needsMembers(balanced, i18n.Sprintf("run %d members, or give each more threads; %d are enough only with a number "+
+		return needsMembers(balanced, i18n.Sprintf("run %d {member|members}, or give each more threads; "+
+			"%d are enough only with a number "+
 			"of queues that they can share evenly, which %d is not", balanced, needed, g.queues))
 	}
 
-	what := i18n.Sprintf("%s, and more members alone cannot help: it needs %d members and as many queues, and has %d and %d",
+	what := i18n.Sprintf("%s, and more members alone cannot help: it needs %d {member|members} and as many queues, "+
+		"and has %d and %d",
 		g.describeOnset(), needed, g.Members, g.queues)
 	return newFinding(cause, g.name, what, evidence,
-		i18n.Sprintf("give its topic %d queues, because each goes to one member; or give the members more threads", needed))
+		i18n.Sprintf("give its topic %d {queue|queues}, because each goes to one member; or give the members more threads", needed))
 }
 
 // explainQueues says how many queues a group needs that gives each of them one thread.
 func (g overloadedGroup) explainQueues(cause results.Cause) results.Finding {
 	needed := max(g.queues+1, int(math.Ceil(float64(g.queues)*g.PeakInflow/g.Rate)))
 	return newFinding(cause, g.name,
-		i18n.Sprintf("%s, and needs %d queues instead of %d to consume in order", g.describeOnset(), needed, g.queues),
+		i18n.Sprintf("%s, and needs %d {queue|queues} instead of %d to consume in order", g.describeOnset(), needed, g.queues),
 		i18n.Sprintf("it manages %s with one thread for each queue", i18n.Rate(g.Rate)).And(g.describeRise()),
-		i18n.Sprintf("give its topic %d queues; more members do not help", needed))
+		i18n.Sprintf("give its topic %d {queue|queues}; more members do not help", needed))
 }
 
 // activeMembers returns how many members have a queue.
@@ -159,9 +161,9 @@ func (g overloadedGroup) describeOnset() i18n.Message {
 	rate := i18n.Count(int64(math.Round(g.PeakInflow)))
 	if g.PeakInflow > g.Inflow {
 		rate = i18n.Count(int64(i18n.Round3(g.PeakInflow)))
-		return i18n.Sprintf("at up to %s messages a second, it falls behind %s", rate, g.describeStart())
+		return i18n.Sprintf("at up to %s {message|messages} a second, it falls behind %s", rate, g.describeStart())
 	}
-	return i18n.Sprintf("at %s messages a second, it falls behind %s", rate, g.describeStart())
+	return i18n.Sprintf("at %s {message|messages} a second, it falls behind %s", rate, g.describeStart())
 }
 
 func (g overloadedGroup) describeStart() i18n.Message {
@@ -216,7 +218,8 @@ func (g *groupLoad) explainOverload(overloaded overloadedGroup, hasIdleMembers b
 	}
 
 	if batch := g.meanBatch(); batch > 0 && 2*batch < float64(g.Batch) {
-		finding.Evidence = finding.Evidence.And(i18n.Sprintf("its batches had only %.1f of %d messages on average", batch, g.Batch))
+		finding.Evidence = finding.Evidence.And(i18n.Sprintf("its batches had only %.1f of %d {message|messages} on average",
+			batch, g.Batch))
 		finding.NextStep = finding.NextStep.And(i18n.Sprintf("its client fills the batches only behind a much larger backlog"))
 	}
 	return finding

@@ -169,7 +169,7 @@ func (r *sendReview) checkSlaves(wait i18n.Message) *inquiry {
 		q.part = r.slaves[0].Name
 	}
 	if lag := r.samples.replicationLag[r.name]; lag.value() > 0 {
-		q.cite(i18n.Sprintf("its slowest slave was %s bytes behind on average", i18n.Count(int64(lag.value()))))
+		q.cite(i18n.Sprintf("its slowest slave was %s {byte|bytes} behind on average", i18n.Count(int64(lag.value()))))
 	}
 	return q.cite(i18n.Sprintf("its slaves respond to trivial requests")).suspect(certain, results.CauseReplication)
 }
@@ -465,13 +465,13 @@ func (r *sendReview) hasStalledAppends() bool {
 
 func (r *sendReview) describeAppends() (evidence i18n.Message) {
 	if in := r.trouble.stalls.inAppend; in.sum > 0 {
-		evidence = i18n.Sprintf("%.0f of %.0f stalls held up a message that was being stored", in.sum, in.weight)
+		evidence = i18n.Sprintf("%.0f of %.0f {stall|stalls} held up a message that was being stored", in.sum, in.weight)
 	}
 	if longest := r.history.longestPut(); longest > 0 {
 		evidence = evidence.And(i18n.Sprintf("its longest put took %s", i18n.Micros(longest)))
 	}
 	if r.history.slowPuts > 0 {
-		evidence = evidence.And(i18n.Sprintf("it counted %s puts of 200 ms or more", i18n.Count(r.history.slowPuts)))
+		evidence = evidence.And(i18n.Sprintf("it counted %s {put|puts} of 200 ms or more", i18n.Count(r.history.slowPuts)))
 	}
 	return evidence
 }

@@ -255,9 +255,9 @@ func (r *sendReview) describeErrors() i18n.Message {
 		if runes := []rune(remark); len(runes) > maxRunes {
 			remark = string(runes[:maxRunes]) + "…"
 		}
-		return i18n.Sprintf("%s sends failed, most often with the error: %s (\"%s\")", count, reason, remark)
+		return i18n.Sprintf("%s {send|sends} failed, most often with the error: %s (\"%s\")", count, reason, remark)
 	}
-	return i18n.Sprintf("%s sends failed, most often with the error: %s", count, reason)
+	return i18n.Sprintf("%s {send|sends} failed, most often with the error: %s", count, reason)
 }
 
 // earlyFindings returns a finding for each broker that has delivered messages before they were due. The ledger does not say in
@@ -287,7 +287,7 @@ func (p *phaseEvidence) earlyFindings() (all []candidate) {
 			Symptom:  results.SymptomEarlyDelivery,
 			Where:    path.name,
 			What:     i18n.Sprintf("delayed messages are delivered early"),
-			Evidence: i18n.Sprintf("%s messages of the run came before they were due", i18n.Count(early)),
+			Evidence: i18n.Sprintf("%s {message|messages} of the run came before they were due", i18n.Count(early)),
 		}
 		all = append(all, candidate{Finding: review.checkTimers(-1).conclude(symptom), impact: failureCost * float64(early)})
 	}

@@ -94,7 +94,7 @@ func checkSpread(route results.TopicRoute, masters []string) []results.Finding {
 	}
 
 	idle := slices.DeleteFunc(slices.Clone(masters), func(broker string) bool { return route.Brokers[broker].Write > 0 })
-	what := i18n.Sprintf("%d of %d brokers get none of its load", len(idle), len(masters))
+	what := i18n.Sprintf("%d of %d {broker|brokers} get none of its load", len(idle), len(masters))
 	evidence := i18n.Sprintf("it has no writable queue on %s", results.ListNames(idle))
 	if len(idle) == 0 {
 		what = i18n.Sprintf("its load is spread unevenly")
@@ -133,9 +133,9 @@ func checkMembers(group results.GroupTopology, route results.TopicRoute) []resul
 	}
 
 	return []results.Finding{newFinding(results.CauseIdleMembers, group.Name,
-		i18n.Sprintf("%d of its %d members have no queue", group.Members-queues, group.Members),
-		i18n.Sprintf("topic %s has %d queues, and each goes to one member", route.Name, queues),
-		i18n.Sprintf("give the topic at least %d queues, or consume with mode: pop", group.Members))}
+		i18n.Sprintf("%d of its %d {member|members} {1:has|have} no queue", group.Members-queues, group.Members),
+		i18n.Sprintf("topic %s has %d {queue|queues}, and each goes to one member", route.Name, queues),
+		i18n.Sprintf("give the topic at least %d {queue|queues}, or consume with mode: pop", group.Members))}
 }
 
 // topologyFindings ranks what the routes showed. Without a measured effect, a finding comes last.

@@ -100,7 +100,7 @@ func (c *Case) allowForOmitted(threshold workloads.Threshold, result evaluation)
 	}
 
 	return unknownEvaluation(threshold,
-		i18n.Coded("actual.omitted", "%s, but %s messages have no valid time", result.Actual, i18n.Count(sum.Omitted)),
+		i18n.Coded("actual.omitted", "%s, but %s {message has|messages have} no valid time", result.Actual, i18n.Count(sum.Omitted)),
 		i18n.Coded("advice.clocks", "synchronize the clocks of the machines that send and receive"))
 }
 
@@ -142,7 +142,7 @@ func (c *Case) withoutValue(threshold workloads.Threshold) evaluation {
 		return nothingToCheck(threshold)
 	}
 
-	actual := i18n.Coded("actual.fewSamples", "%s needs %d samples, and there are %d",
+	actual := i18n.Coded("actual.fewSamples", "%s needs %d {sample|samples}, and there are %d",
 		threshold.Metric, results.MinSamples(percentile), c.Sum(threshold).Samples())
 	return unknownEvaluation(threshold, actual, i18n.Coded("advice.samples", "send more messages, or use a lower percentile"))
 }
@@ -175,7 +175,7 @@ func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
 	case results.KindOffsetMismatch:
 		// This check is a sample by design, so the threshold stays proven, and only the size of the sample is added.
 		if ledger.OffsetsCompared < ledger.Received {
-			result.Actual = i18n.Coded("actual.ofDeliveries", "%s in %s of %s deliveries",
+			result.Actual = i18n.Coded("actual.ofDeliveries", "%s in %s of %s {delivery|deliveries}",
 				result.Actual, i18n.Count(ledger.OffsetsCompared), i18n.Count(ledger.Received))
 		}
 	}

@@ -106,7 +106,7 @@ func gcPauseReason(pauses interference.GCPauses, span, limit time.Duration) i18n
 		return i18n.Message{}
 	}
 	return i18n.Coded("generator.gcPause",
-		"garbage collection paused the generator for up to %s (limit %s; %d collections, %.2f%% of the time)",
+		"garbage collection paused the generator for up to %s (limit %s; %d {collection|collections}, %.2f%% of the time)",
 		formatTime(pauses.Longest), formatTime(limit), pauses.Cycles, 100*min(1, pauses.Paused.Seconds()/span.Seconds())).
 		Advise("advice.gc", "give it more memory (GOGC), or lower the rate")
 }
@@ -116,7 +116,7 @@ func saturationReason(cpu *interference.CPUUsage) i18n.Message {
 		return i18n.Message{}
 	}
 	return i18n.Coded("machine.saturated",
-		"the results include waiting for a CPU: all CPUs were busy in %d of %d intervals (%.0f%% busy on average)",
+		"the results include waiting for a CPU: all CPUs were busy in %d of %d {interval|intervals} (%.0f%% busy on average)",
 		cpu.Saturated, cpu.Intervals, 100*cpu.BusyShare()).
 		Advise("advice.machines", "lower the rate, or run generator and cluster on separate machines")
 }

@@ -43,7 +43,8 @@ func (j *Judge) CheckMatches(now time.Duration, matchesOf func(group int) result
 }
 
 func describeMissingValues(group *workloads.Consumer, matches results.Matches) i18n.Message {
-	return i18n.Coded("match.noValue", "none of the %s messages that consumer group %s received from topic %s has a value at %s, "+
+	return i18n.Coded("match.noValue", "none of the %s {message|messages} that consumer group %s received from topic %s has "+
+		"a value at %s, "+
 		"so no result could be matched: correct `match`, or check that the service sends its results there",
 		i18n.Count(matches.Messages), group.Name, group.Topic, i18n.Quote(group.Match.Result.Text))
 }
@@ -60,7 +61,7 @@ func (r *review) judgeMatches() (failures, notes []i18n.Message) {
 			notes = append(notes, i18n.Coded("match.noMessages",
 				"no message arrived in topic %s: check that the service is running, and that it sends its results there", group.Topic))
 		case matches.NoResult == matches.Requests:
-			notes = append(notes, i18n.Coded("match.noneEqual", "%s messages arrived in topic %s, but none had the value of a "+
+			notes = append(notes, i18n.Coded("match.noneEqual", "%s {message|messages} arrived in topic %s, but none had the value of a "+
 				"request at %s: check `match`, and that the service is running",
 				i18n.Count(matches.Messages), group.Topic, i18n.Quote(group.Match.Result.Text)))
 		}

@@ -53,10 +53,10 @@ func (r *review) oneWayNotes() []i18n.Message {
 	}
 
 	note := i18n.Coded("oneWay.sent",
-		"%s messages were sent one-way and are unacknowledged, so none of them can count as lost", i18n.Count(sent))
+		"%s {message was|messages were} sent one-way and are unacknowledged, so none of them can count as lost", i18n.Count(sent))
 	if r.Plan.ReceivesOwnMessages() {
 		ledger := &r.Run.Ledger
-		note = note.And(i18n.Coded("oneWay.received", "consumers received %s of the %s messages without a response",
+		note = note.And(i18n.Coded("oneWay.received", "consumers received %s of the %s {message|messages} without a response",
 			i18n.Count(ledger.UnknownReceived), i18n.Count(ledger.Unknown)))
 	}
 	return []i18n.Message{note}
@@ -67,7 +67,7 @@ func (r *review) consumerOnlyNotes() (notes []i18n.Message) {
 	ledger := &r.Run.Ledger
 	if unidentified := ledger.Received - ledger.Identified; ledger.ConsumesOnly && unidentified > 0 {
 		notes = append(notes, i18n.Coded("consumerOnly.untimed",
-			"%s of the %s messages were not sent by rmqbench, so they have no latency and are not checked for gaps",
+			"%s of the %s {message|messages} {1:was|were} not sent by rmqbench, so they have no latency and are not checked for gaps",
 			i18n.Count(unidentified), i18n.Count(ledger.Received)))
 	}
 
@@ -108,13 +108,13 @@ func (r *review) backlogNotes() (notes []i18n.Message) {
 
 		if behind.Sends > 0 {
 			notes = append(notes, i18n.Coded("phase.sendBacklog",
-				"phase %s started while %s earlier messages were still being sent, and its latencies include waiting for them",
+				"phase %s started while %s earlier {message was|messages were} still being sent, and its latencies include waiting for them",
 				phase.Name, i18n.Count(behind.Sends)))
 		}
 
 		if behind.Deliveries > 0 {
 			notes = append(notes, i18n.Coded("phase.backlog",
-				"phase %s started behind a backlog of %s earlier messages, and its end-to-end latency includes waiting for them",
+				"phase %s started behind a backlog of %s earlier {message|messages}, and its end-to-end latency includes waiting for them",
 				phase.Name, i18n.Count(behind.Deliveries)))
 		}
 	}
@@ -132,7 +132,7 @@ func (r *review) notesOnPhase(planned *workloads.Phase, ran *results.Phase) (not
 
 	if sends.Count > 0 && sends.Planned < results.MinSamples(99) {
 		notes = append(notes, i18n.Coded("phase.fewSamples",
-			"phase %s has only %d acknowledged messages, too few for p99 and above", planned.Name, sends.Count))
+			"phase %s has only %d acknowledged {message|messages}, too few for p99 and above", planned.Name, sends.Count))
 	}
 
 	late := results.LatencyOf(r.Samples(results.LogLateness, "", "", func(phase string) bool { return phase == planned.Name }))
@@ -151,7 +151,7 @@ func (r *review) notesOnPhase(planned *workloads.Phase, ran *results.Phase) (not
 			planned.Name, i18n.Tenths(ran.Length()), len(planned.Events)-firstMissed))
 	}
 	if endedByItself && sends.Planned < planned.Messages {
-		notes = append(notes, i18n.Coded("phase.countNotReached", "phase %s reached its duration after %d of %d messages",
+		notes = append(notes, i18n.Coded("phase.countNotReached", "phase %s reached its duration after %d of %d {message|messages}",
 			planned.Name, sends.Planned, planned.Messages))
 	}
 

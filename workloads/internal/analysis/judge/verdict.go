@@ -276,7 +276,8 @@ func (r *review) evaluateServing(threshold workloads.Threshold) evaluation {
 		actual = i18n.Coded("actual.unrecovered", "%s; %s did not serve at the end", actual, listBrokers(r.Run.Unrecovered))
 	}
 	if probe := r.probeOf(results.Unattributed); down > 0 && probe.Failed > 0 {
-		actual = i18n.Coded("actual.probeErrors", "%s (%d of the %d sends of a new producer failed)", actual, probe.Failed, probe.All)
+		actual = i18n.Coded("actual.probeErrors", "%s (%d of the %d {send|sends} of a new producer failed)",
+			actual, probe.Failed, probe.All)
 	}
 
 	if threshold.Holds(down) && !threshold.Holds(down+float64(len(r.unknownServing))) {
@@ -369,7 +370,7 @@ func (r *review) judgeDrops() []i18n.Message {
 	}
 
 	reason := i18n.Coded("generator.droppedLate",
-		"%d of %d messages (%.2f%%) were dropped while the generator was late (limit %.2f%%)",
+		"%d of %d {message|messages} (%.2f%%) were dropped while the generator was late (limit %.2f%%)",
 		drops, r.judge.measured.All, 100*share, 100*limit)
 	return []i18n.Message{reason.Advise("advice.generator", "lower the rate, or give the generator more CPU")}
 }

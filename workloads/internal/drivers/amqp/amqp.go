@@ -69,7 +69,7 @@ func unsupported(f workloads.Feature) i18n.Message {
 func checkClassicLimits(plan *workloads.Plan) error {
 	for _, c := range plan.Consumers {
 		if members := plan.MaxMembers(&c); members > 1 && !c.Broadcast && jmsSelector(c.Tags, c.SQL) != "" {
-			return i18n.Errorf("consumer group `%s` has a filter and %d members, but ActiveMQ Classic has no shared "+
+			return i18n.Errorf("consumer group `%s` has a filter and %d {member|members}, but ActiveMQ Classic has no shared "+
 				"subscriptions: give it one member with more threads", c.Name, members)
 		}
 	}

@@ -27,6 +27,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/drivers/othersystem"
@@ -134,9 +135,9 @@ func (c *client) unsupported(f workloads.Feature) i18n.Message {
 		f == workloads.OneWaySends:
 		return i18n.Sprintf("the driver does not implement it; remove it from the workload, or use a RocketMQ profile")
 	case f == workloads.Rewinds && !c.usesStreams():
-		return i18n.Sprintf("a queue deletes what has been consumed; use streams, with --set client.queueType=stream")
+		return i18n.Sprintf("a queue deletes what has been consumed; use streams, with %s client.queueType=stream", option.Set)
 	case f == workloads.Priorities && c.queueType != amqp.QueueTypeClassic:
-		return i18n.Sprintf("only classic queues deliver strictly by priority; use --set client.queueType=classic")
+		return i18n.Sprintf("only classic queues deliver strictly by priority; use %s client.queueType=classic", option.Set)
 	}
 
 	return i18n.None
@@ -151,7 +152,7 @@ func (c *client) checkLimits(plan *workloads.Plan) error {
 			return i18n.Errorf("consumer group %s: the queue of a broadcast member ends with it; remove churn, or use streams", g.Name)
 		case c.queueType == amqp.QueueTypeClassic && needsAttempts:
 			return i18n.Errorf("consumer group %s: classic queues do not count deliveries, so a message may fail only once; "+
-				"use --set client.queueType=quorum", g.Name)
+				"use %s client.queueType=quorum", g.Name, option.Set)
 		}
 	}
 
@@ -167,7 +168,7 @@ func checkShortStrings(plan *workloads.Plan) error {
 		for kind, text := range plan.Producers[i].Attributes() {
 			isShortString := kind == workloads.AttributeTag || kind == workloads.AttributePropertyName
 			if isShortString && len(text) > maxShortString {
-				return i18n.Errorf("producer group %s: %s has %d bytes, and AMQP 0-9-1 allows %d; shorten it",
+				return i18n.Errorf("producer group %s: %s has %d {byte|bytes}, and AMQP 0-9-1 allows %d; shorten it",
 					plan.Producers[i].Name, kind.Describe(text), len(text), maxShortString)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/workloads"
 )
 
@@ -60,12 +61,12 @@ func checkLimits(plan *workloads.Plan) error {
 			continue
 		}
 
-		return i18n.Errorf("the driver %s cannot run consumer group `%s`: %s; use --driver wire", Name, c.Name, why)
+		return i18n.Errorf("the driver %s cannot run consumer group `%s`: %s; use %s wire", Name, c.Name, why, option.Driver)
 	}
 
 	if routes > maxRoutes {
-		return i18n.Errorf("the producers and members of the driver %s would hold %d routes, each one for each of its topics, "+
-			"and at most %d are possible; use fewer of them, or --driver wire", Name, routes, maxRoutes)
+		return i18n.Errorf("the producers and members of the driver %s would hold %d {route|routes}, each one for each of its topics, "+
+			"and at most %d are possible; use fewer of them, or %s wire", Name, routes, maxRoutes, option.Driver)
 	}
 	return nil
 }

@@ -183,7 +183,7 @@ func (p *producer) awaitIdle(ctx context.Context, workers []*worker) error {
 			return nil
 		}
 		if !driver.Sleep(ctx, time.Millisecond) {
-			return i18n.Errorf("client-go: producer %s: %d sends without a response: %w", p.cfg.Instance, busy, ctx.Err())
+			return i18n.Errorf("client-go: producer %s: %d {send|sends} without a response: %w", p.cfg.Instance, busy, ctx.Err())
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/workloads"
 )
 
@@ -17,7 +18,7 @@ func checkSubscription(c *workloads.Consumer) error {
 	for _, tag := range workloads.SelectedTags(c.Tags) {
 		if strings.ContainsFunc(tag, needsEscape) {
 			return i18n.Errorf("consumer group %s: client-go cannot subscribe to the tag %s, because it has a quotation mark, "+
-				"a backslash or a control character; use --driver wire or --driver client-java", c.Name, i18n.Quote(tag))
+				"a backslash or a control character; use %s wire or %s client-java", c.Name, i18n.Quote(tag), option.Driver, option.Driver)
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/internal/strictyaml"
 	"rmqbench/profiles/javadist"
 	"rmqbench/workloads"
@@ -41,26 +42,26 @@ var suggestedKeys = []string{
 }
 
 // reservedSettings has the settings that the ledger and the judge have to know, with what a user sets instead.
-var reservedSettings = map[string]string{
-	"namesrvAddr":                "--namesrv",
-	"endpoints":                  "--endpoint",
-	"namespace":                  "--set namespace",
-	"useTLS":                     "--set tls",
-	"instanceName":               "producers.NAME, consumers.NAME",
-	"producerGroup":              "producers.NAME",
-	"consumerGroup":              "consumers.NAME",
-	"messageModel":               "consumers.NAME.broadcast",
-	"consumeFromWhere":           "consumers.NAME.from",
-	"consumeThreadMin":           "consumers.NAME.threads",
-	"consumeThreadMax":           "consumers.NAME.threads",
-	"consumptionThreadCount":     "consumers.NAME.threads",
-	"consumeMessageBatchMaxSize": "consumers.NAME.batch",
-	"maxReconsumeTimes":          "consumers.NAME.maxReconsume",
-	"popInvisibleTime":           "consumers.NAME.invisible",
-	"clientRebalance":            "consumers.NAME.mode",
-	"autoCommit":                 "consumers.NAME.mode",
-	"decodeReadBody":             "consumers.NAME",
-	"decodeDecompressBody":       "consumers.NAME",
+var reservedSettings = map[string]i18n.Message{
+	"namesrvAddr":                option.Namesrv,
+	"endpoints":                  option.Endpoint,
+	"namespace":                  i18n.Sprintf("%s %s", option.Set, "namespace"),
+	"useTLS":                     i18n.Sprintf("%s %s", option.Set, "tls"),
+	"instanceName":               i18n.Plain("producers.NAME, consumers.NAME"),
+	"producerGroup":              i18n.Plain("producers.NAME"),
+	"consumerGroup":              i18n.Plain("consumers.NAME"),
+	"messageModel":               i18n.Plain("consumers.NAME.broadcast"),
+	"consumeFromWhere":           i18n.Plain("consumers.NAME.from"),
+	"consumeThreadMin":           i18n.Plain("consumers.NAME.threads"),
+	"consumeThreadMax":           i18n.Plain("consumers.NAME.threads"),
+	"consumptionThreadCount":     i18n.Plain("consumers.NAME.threads"),
+	"consumeMessageBatchMaxSize": i18n.Plain("consumers.NAME.batch"),
+	"maxReconsumeTimes":          i18n.Plain("consumers.NAME.maxReconsume"),
+	"popInvisibleTime":           i18n.Plain("consumers.NAME.invisible"),
+	"clientRebalance":            i18n.Plain("consumers.NAME.mode"),
+	"autoCommit":                 i18n.Plain("consumers.NAME.mode"),
+	"decodeReadBody":             i18n.Plain("consumers.NAME"),
+	"decodeDecompressBody":       i18n.Plain("consumers.NAME"),
 }
 
 // config is what the client options say.
@@ -120,7 +121,7 @@ func (c *config) checkVersion() error {
 
 // unknownSettingError returns the error for a name that is not among the settings that a client has.
 func unknownSettingError(name, client string, known []string) error {
-	known = slices.DeleteFunc(known, func(name string) bool { return reservedSettings[name] != "" })
+	known = slices.DeleteFunc(known, func(name string) bool { return !reservedSettings[name].IsZero() })
 	known = append(known, versionOption, jarsOption)
 
 	if nearest := strictyaml.Nearest(name, known); nearest != "" {
@@ -169,9 +170,9 @@ func (c *config) explainMissingFeature(f workloads.Feature) i18n.Message {
 
 	switch f {
 	case workloads.Batches:
-		return i18n.Sprintf("Java's gRPC client sends messages one by one; use --driver wire")
+		return i18n.Sprintf("Java's gRPC client sends messages one by one; use %s wire", option.Driver)
 	case workloads.ZlibBodies, workloads.LZ4AndZstdBodies:
-		return i18n.Sprintf("Java's gRPC client does not compress; use --driver wire")
+		return i18n.Sprintf("Java's gRPC client does not compress; use %s wire", option.Driver)
 	}
 	return grpcapi.Capabilities(Name).Unsupported(f)
 }
@@ -206,7 +207,7 @@ func checkBlankProperties(plan *workloads.Plan) error {
 			isProperty := kind == workloads.AttributePropertyName || kind == workloads.AttributePropertyValue
 			if isProperty && workloads.IsBlank(text) {
 				return i18n.Errorf("producer group %s: Java's gRPC client refuses %s, because it has only spaces; "+
-					"change it, or use --driver wire", plan.Producers[i].Name, kind.Describe(text))
+					"change it, or use %s wire", plan.Producers[i].Name, kind.Describe(text), option.Driver)
 			}
 		}
 	}
@@ -218,10 +219,10 @@ func checkGRPCConsumer(group *workloads.Consumer) error {
 	switch {
 	case isPush && group.PullBatch > 0:
 		return i18n.Errorf("consumer group %s: the proxy sets the batch size of Java's gRPC push consumer; "+
-			"leave out `pullBatch`, or use --driver wire", group.Name)
+			"leave out `pullBatch`, or use %s wire", group.Name, option.Driver)
 	case isPush && group.Batch > 1:
 		return i18n.Errorf("consumer group %s: the listener of Java's gRPC push consumer takes one message at a time; "+
-			"leave out `batch`, write `mode: pop` for a SimpleConsumer, or use --driver wire", group.Name)
+			"leave out `batch`, write `mode: pop` for a SimpleConsumer, or use %s wire", group.Name, option.Driver)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
 	"rmqbench/workloads"
@@ -150,7 +151,7 @@ func install(ctx context.Context, c config, note func(i18n.Message)) (installati
 func findJDK(ctx context.Context) (*javadist.Distribution, error) {
 	java, err := javadist.FindJDK(ctx, minJava)
 	if err != nil {
-		return nil, i18n.Errorf("the driver %s: %w, or use --driver client-go, which needs only Go", Name, err)
+		return nil, i18n.Errorf("the driver %s: %w, or use %s client-go, which needs only Go", Name, err, option.Driver)
 	}
 	return java, nil
 }
@@ -181,7 +182,7 @@ func findClasspath(ctx context.Context, c config, note func(i18n.Message)) (stri
 
 	fetched, err := c.product().Fetch(ctx, note)
 	if err != nil {
-		return "", i18n.Errorf("%w\n    --set client.jars=DIRECTORY uses the jars of an application instead", err)
+		return "", i18n.Errorf("%w\n    %s client.jars=DIRECTORY uses the jars of an application instead", err, option.Set)
 	}
 	return filepath.Join(fetched.Home, "lib"), nil
 }

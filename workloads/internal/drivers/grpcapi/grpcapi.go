@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -74,7 +75,7 @@ type connKey struct {
 // New returns the Proxies of a cluster, which the caller must close. Nothing is connected yet.
 func New(o driver.Options) (*Proxies, error) {
 	if len(o.Addresses) == 0 {
-		return nil, i18n.Errorf("no endpoint of a proxy is given: use --endpoint HOST:PORT")
+		return nil, i18n.Errorf("no endpoint of a proxy is given: use %s HOST:PORT", option.Endpoint)
 	}
 	return &Proxies{Options: o, conns: map[connKey]*grpc.ClientConn{}}, nil
 }

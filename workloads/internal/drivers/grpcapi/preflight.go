@@ -153,7 +153,7 @@ func causeOf(err error) error {
 // CheckSendSize returns an error if the settings that a proxy has returned do not allow a send of n bytes.
 func CheckSendSize(settings *v2.Settings, n int) error {
 	if limit := int(settings.GetPublishing().GetMaxBodySize()); limit > 0 && n > limit {
-		return i18n.Errorf("the workload sends up to %d bytes at once, but the proxy accepts only %d: make the messages "+
+		return i18n.Errorf("the workload sends up to %d {byte|bytes} at once, but the proxy accepts only %d: make the messages "+
 			"smaller, or raise maxMessageSize in the proxy and the brokers", n, limit)
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"unsafe"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/workloads/driver"
 )
 
@@ -19,8 +20,8 @@ import (
 func WithoutOptions(c driver.Capabilities) func(driver.Options) (driver.Capabilities, error) {
 	return func(o driver.Options) (driver.Capabilities, error) {
 		if keys := slices.Sorted(maps.Keys(o.Client)); len(keys) > 0 {
-			return c, i18n.Errorf("client.%s: %s has no options; leave it out, or use --driver client-java for the settings of "+
-				"Java's client, or --driver wire over remoting for serializeType", keys[0], c.Provider)
+			return c, i18n.Errorf("client.%s: %s has no options; leave it out, or use %s client-java for the settings of "+
+				"Java's client, or %s wire over remoting for serializeType", keys[0], c.Provider, option.Driver, option.Driver)
 		}
 		return c, nil
 	}
