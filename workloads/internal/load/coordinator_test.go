@@ -19,6 +19,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
 	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/rpc"
 )
@@ -64,7 +65,7 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 		})
 
 		f.conns = append(f.conns, far)
-		cfg.Generators = append(cfg.Generators, GeneratorConn{near, fmt.Sprint("pod-", i)})
+		cfg.Generators = append(cfg.Generators, collect.GeneratorConn{near, fmt.Sprint("pod-", i)})
 	}
 
 	return cfg
@@ -98,10 +99,10 @@ func idleCoordinator(t *testing.T, cfg Config) *coordinator {
 	l, err := cfg.complete()
 	must(t, err)
 	local := cfg.newGenerator(l)
-	co := newCoordinator(cfg, l, fleet{{Control: local}})
+	co := newCoordinator(cfg, l, collect.Fleet{{Control: local}})
 	t.Cleanup(func() {
 		co.clock.Stop()
-		co.collector.close() // first, as in a run: a closed generator makes no reports
+		co.collector.Close() // first, as in a run: a closed generator makes no reports
 		local.Close()
 	})
 	return co
@@ -216,13 +217,6 @@ func TestSkewedClocks(t *testing.T) {
 		if g.ClockOffsetMicros != ahead[i].Microseconds() || *g.ClockDriftMicros != []int64{0, 0, 1000}[i] {
 			t.Errorf("generator %d is %d µs ahead, and drifted by %d", i, g.ClockOffsetMicros, *g.ClockDriftMicros)
 		}
-	}
-}
-
-func TestOffsetWithinUncertaintyIsNotCorrected(t *testing.T) {
-	t.Parallel()
-	if near, far := (clockOffset{-ms, 2 * ms}), (clockOffset{-3 * ms, 2 * ms}); near.correction() != 0 || far.correction() != -3*ms {
-		t.Errorf("corrected by %s and %s", near.correction(), far.correction())
 	}
 }
 
@@ -425,7 +419,7 @@ func TestDistantGeneratorIsInTheTimeline(t *testing.T) {
 	sink := &memorySink{}
 	cfg := configOf(newTarget(), simplePlan(100, 10*time.Second))
 	cfg.Out = sink
-	slowFleet(1<<20, reportTimeout+20*ms).run(t, cfg, nil)
+	slowFleet(1<<20, collect.ReportTimeout+20*ms).run(t, cfg, nil)
 
 	var acked int64
 	for _, p := range sink.points[:10] {

@@ -14,6 +14,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/load/collect"
 )
 
 func TestDrain(t *testing.T) {
@@ -163,7 +164,7 @@ func TestEndsEarly(t *testing.T) {
 				tg.stall = func(at time.Time) time.Duration { return 0 }
 				ctx, cancel := context.WithCancelCause(context.Background())
 				go func() {
-					time.Sleep(startLead + 3*time.Second)
+					time.Sleep(collect.StartLead + 3*time.Second)
 					tg.mu.Lock()
 					tg.stall = func(time.Time) time.Duration { return time.Hour }
 					tg.mu.Unlock()
@@ -284,22 +285,6 @@ func TestMembersKeepTheirTimes(t *testing.T) {
 			t.Errorf("%+v, events (-want +got):\n%s", r.Verdict, d)
 		}
 	})
-}
-
-// A stall of the machine does not count against the drain's timeout.
-func TestDrainIgnoresStalls(t *testing.T) {
-	t.Parallel()
-
-	var d drain
-	for _, at := range []time.Duration{
-		10 * time.Second, 10*time.Second + shortRound, 70 * time.Second, 70*time.Second + shortRound,
-	} {
-		d.addWaitTime(at)
-	}
-
-	if want := 2*shortRound + maxDrainStep; d.waited != want {
-		t.Errorf("the drain waited %s, want %s", d.waited, want)
-	}
 }
 
 func TestInterruptionAbandonsSends(t *testing.T) {

@@ -8,12 +8,11 @@
 // and of the drain. It computes no metric and has no clients. A local run has one generator in the same process, behind
 // the interface that remote generators have. All times are in the coordinator's clock.
 //
-// coordinator.run lists the stages of a run. The coordinator decides only their order: each job has a type of its own, which
-// parts.go builds from what the job needs. The jobs that need neither the generators nor the accounting are packages:
-// provision, readback and probe.
+// coordinator.run lists the stages of a run. The coordinator decides only their order, and leaves the jobs to the packages
+// setup, drive, observe and verify. parts.go builds each of their types from what it needs.
 //
 // The run touches only what resources.List returns. In a group that is not its own, it consumes only its own messages;
-// guard.go describes how.
+// drive/guard.go describes how.
 //
 // Concurrency: events, churn and faults run in goroutines of their own, and reach the accounting through the collector.
 // The summary is computed after all these goroutines have ended.
@@ -22,11 +21,8 @@ package load
 import (
 	"cmp"
 	"context"
-	"io"
 	"log/slog"
 	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
@@ -35,8 +31,11 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/load/clock"
+	"rmqbench/workloads/internal/load/collect"
+	"rmqbench/workloads/internal/load/drive"
 	"rmqbench/workloads/internal/load/generator"
 	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/load/observe"
 	"rmqbench/workloads/internal/resources"
 	"rmqbench/workloads/internal/rpc"
 )
@@ -51,10 +50,10 @@ type Config struct {
 
 	Scope
 	Target
-	Reporting
+	collect.Reporting
 
 	// Generators, if not empty, generate the load, and Run coordinates them. Driver then starts only the probe.
-	Generators []GeneratorConn
+	Generators []collect.GeneratorConn
 	// Shard is the part of the load that Serve generates. It is zero for Run.
 	Shard Shard
 
@@ -105,31 +104,12 @@ type Target struct {
 	Preflight driver.Preflight
 
 	Nodes  func() []profiles.Node // the current nodes, whose PIDs are monitored; may be nil
-	Faults FaultInjector          // nil: fault events fail
+	Faults drive.FaultInjector    // nil: fault events fail
 	Exits  <-chan profiles.Exit   // nodes that died; the first exit ends the run as incomplete
 	// NodeStates queries the state of the nodes, for the timeline. It may be nil.
 	NodeStates func(context.Context) []results.NodeState
 	// Sampler observes the nodes for the diagnosis. It may be nil.
-	Sampler EvidenceSource
-}
-
-// Reporting says where the results of a run go. Every field is optional.
-//
-// Progress, Notice and ShowErrors are called one at a time, and may block: the measurement goes on, and Run waits for them
-// only before it returns. If too many calls are waiting, further calls are skipped, and Notice receives their number.
-type Reporting struct {
-	// Record has what the caller knows about the run. Measure adds what it has measured, when the load is over.
-	Record *results.Run
-	// Ledger is the path at which the ledger is saved during the run; see ledger.Recover.
-	Ledger string
-	// Out receives the timeline and the histograms during the run.
-	Out Sink
-	// History receives the history during the run. The caller appends the evidence, once it has added its own.
-	History io.Writer
-
-	Progress   func(results.Snapshot) // is called once an interval
-	Notice     func(i18n.Message)     // receives remarks before and after the load
-	ShowErrors func(i18n.Message)     // is called once a second for each kind of error that clients had, failed sends included
+	Sampler observe.EvidenceSource
 }
 
 // Shard identifies one of Of generators; Index counts from 0.
@@ -168,11 +148,11 @@ func Measure(ctx context.Context, cfg Config) (*analysis.Measurement, error) {
 		return nil, err
 	}
 
-	generators := remoteFleet(cfg.Generators)
+	generators := collect.RemoteFleet(cfg.Generators)
 	if len(generators) == 0 {
 		local := cfg.newGenerator(l)
 		defer local.Close()
-		generators = fleet{{Control: local}}
+		generators = collect.Fleet{{Control: local}}
 	}
 
 	return newCoordinator(cfg, l, generators).run(ctx)
@@ -205,7 +185,7 @@ func (c *Config) complete() (*layout.Layout, error) {
 		c.Nodes = func() []profiles.Node { return nil }
 	}
 
-	c.Sampler = cmp.Or[EvidenceSource](c.Sampler, noSampler{})
+	c.Sampler = cmp.Or(c.Sampler, observe.NoSampler)
 	if c.Notice == nil {
 		c.Notice = func(i18n.Message) {}
 	}
@@ -239,15 +219,4 @@ func (c *Config) newGenerator(l *layout.Layout) *generator.Generator {
 		Clock:    c.Clock,
 		Log:      c.Log,
 	})
-}
-
-// Sink writes measurements during the run, so that the measurements survive if the generator dies. The coordinator calls a
-// Sink from one goroutine, about once an interval. The measurement does not wait for a Sink. An error ends the run as
-// incomplete, and so does a Sink that falls far behind.
-type Sink interface {
-	// Point appends one line to the timeline.
-	Point(p results.Point) error
-	// Interval appends one histogram, in microseconds, to the interval log of
-	// that name (results.LogSend and the like). h is valid only during the call.
-	Interval(name string, start, end time.Time, h *hdrhistogram.Histogram) error
 }

@@ -18,28 +18,6 @@ import (
 	"rmqbench/workloads/internal/payload"
 )
 
-// TestFaultsWithinFaults: missing messages belong to the fault that ended first,
-// although the faults are listed in the order in which they began.
-func TestFaultsWithinFaults(t *testing.T) {
-	t.Parallel()
-
-	var d faultLog
-	d.addFault(results.Fault{Action: "kill", AtMillis: 15_000}, nil)
-	d.addFault(results.Fault{Action: "partition", AtMillis: 10_000}, nil)
-	d.addFault(results.Fault{Action: "stop", AtMillis: 50_000}, nil)
-
-	var ended, faulted []string
-	listed := d.results()
-	for i, f := range d.watched {
-		ended = append(ended, f.Action)
-		faulted = append(faulted, listed[i].Action)
-	}
-
-	if ended[0] != "kill" || ended[1] != "partition" || faulted[0] != "partition" || faulted[1] != "kill" {
-		t.Errorf("over %v, faulted %v", ended, faulted)
-	}
-}
-
 // trimmedTopic is a topic whose queue has lost message 0, and begins at offset min.
 type trimmedTopic struct {
 	driver.Admin
@@ -62,15 +40,15 @@ func TestAbortSkipsReadBack(t *testing.T) {
 	t.Parallel()
 
 	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
-	co.end.abort(i18n.Message{Text: "interrupted"})
-	if _, err := co.newLossCheck().readTopics(t.Context()); !errors.Is(err, generator.ErrStopped) {
+	co.end.Abort(i18n.Message{Text: "interrupted"})
+	if _, err := co.newLossCheck().ReadTopics(t.Context()); !errors.Is(err, generator.ErrStopped) {
 		t.Errorf("error %v", err)
 	}
 
-	co.collector.ledger = ledger.New(co.layout.LedgerConfig())
-	co.faults.addFault(results.Fault{Action: "kill"}, nil)
-	co.newLossCheck().run(t.Context(), nil)
-	if co.faults.watched[0].MissingCount.IsKnown() {
+	co.collector.Ledger = ledger.New(co.layout.LedgerConfig())
+	co.faults.AddFault(results.Fault{Action: "kill"}, nil)
+	co.newLossCheck().Run(t.Context(), nil)
+	if co.faults.Watched[0].MissingCount.IsKnown() {
 		t.Error("no message is missing, although nobody has looked")
 	}
 }
@@ -93,7 +71,7 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		co.layout.Run = 1
 		l := ledger.New(co.layout.LedgerConfig())
 		j := ledger.NewJournal(co.layout.LedgerConfig())
-		co.collector.ledger = l
+		co.collector.Ledger = l
 
 		for seq := range int64(2) {
 			m := &driver.Message{Sequence: seq, Body: make([]byte, payload.IdentitySize)}
@@ -104,13 +82,13 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		}
 
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
-		co.faults.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
-		co.newLossCheck().run(t.Context(), nil)
+		co.faults.AddFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
+		co.newLossCheck().Run(t.Context(), nil)
 		got := l.Finish([]bool{true})
 		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
 			t.Errorf("queue from %d: %+v", minOffset, got)
 		}
-		if f := &co.faults.watched[0]; f.MissingCount != want || len(co.faults.notes) != int(c.missing) {
+		if f := &co.faults.Watched[0]; f.MissingCount != want || len(co.faults.Notes) != int(c.missing) {
 			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
 		}
 	}
@@ -140,7 +118,7 @@ func TestReadBackOfTransactions(t *testing.T) {
 		config.Producers[0].Transactional = true
 		l := ledger.New(config)
 		j := ledger.NewJournal(config)
-		co.collector.ledger = l
+		co.collector.Ledger = l
 
 		for seq, end := range c.ends {
 			m := &driver.Message{Sequence: int64(seq), Body: make([]byte, payload.IdentitySize), Transaction: end, Check: end}
@@ -153,10 +131,10 @@ func TestReadBackOfTransactions(t *testing.T) {
 		}
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
 
-		co.faults.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
-		must(t, co.newLossCheck().run(t.Context(), nil))
+		co.faults.AddFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
+		must(t, co.newLossCheck().Run(t.Context(), nil))
 
-		missing := co.faults.watched[0].MissingCount
+		missing := co.faults.Watched[0].MissingCount
 		if visible := l.Finish([]bool{true}).Visible; missing != c.missing || visible != c.visible {
 			t.Errorf("%s: %v missing and %d visible, want %v and %d", name, missing, visible, c.missing, c.visible)
 		}
