@@ -115,8 +115,8 @@ func (l *EventLog) Results() []results.Event {
 
 func describeReplay(r *results.Rewind) i18n.Message {
 	if r.FirstMillis < 0 {
-		return i18n.Coded("rewind.replayed", "%d of %d messages were replayed", r.Replayed, r.Expected)
+		return i18n.Coded("rewind.replayed", "%d of %d {message|messages} {1,2:was|were} replayed", r.Replayed, r.Expected)
 	}
-	return i18n.Coded("rewind.replayedAfter", "%d of %d messages were replayed, the first after %s",
+	return i18n.Coded("rewind.replayedAfter", "%d of %d {message|messages} {1,2:was|were} replayed, the first after %s",
 		r.Replayed, r.Expected, time.Duration(r.FirstMillis)*time.Millisecond)
 }

@@ -221,12 +221,12 @@ func (g *ConsumerGroup) resizeTo(ctx context.Context, n int) (text i18n.Message,
 	for range n - g.Size() {
 		m, err := g.startMemberWithRetry(ctx)
 		if err != nil {
-			return i18n.Coded("members.resized", "%d members now, %d before", g.Size(), before), nil, err
+			return i18n.Coded("members.resized", "%d {member|members} now, %d before", g.Size(), before), nil, err
 		}
 		joined = append(joined, m)
 	}
 
-	return i18n.Coded("members.resized", "%d members now, %d before", g.Size(), before).And(uncommitted), joined, nil
+	return i18n.Coded("members.resized", "%d {member|members} now, %d before", g.Size(), before).And(uncommitted), joined, nil
 }
 
 // announceSize tells the accounting that members are about to join or leave.

@@ -80,7 +80,7 @@ func describeReset(place i18n.Message, queues int) i18n.Message {
 	if queues == 1 {
 		return i18n.Coded("rewind.doneOne", "reset to %s in 1 queue", place)
 	}
-	return i18n.Coded("rewind.done", "reset to %s in %d queues", place, queues)
+	return i18n.Coded("rewind.done", "reset to %s in %d {queue|queues}", place, queues)
 }
 
 // resetGroup resets the group's offsets at the brokers. It returns the positions just before, and the new offsets.

@@ -192,7 +192,7 @@ func (g *group) awaitBacklog(ctx context.Context) error {
 		case time.Since(lastProgress) > backlogIdle:
 			return nil
 		case time.Since(began) > backlogTimeout:
-			return i18n.Errorf("consumer group %s has not consumed its backlog within %s, only %d messages: "+
+			return i18n.Errorf("consumer group %s has not consumed its backlog within %s, only %d {message|messages}: "+
 				"run again, or use a new group with `from: last`", g.layout.GroupName(g.spec.Name), backlogTimeout, received)
 		}
 	}

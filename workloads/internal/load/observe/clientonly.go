@@ -139,7 +139,7 @@ func (s *SharingMonitor) CheckBacklogs(ctx context.Context) error {
 			return i18n.Errorf("finding the backlog of consumer group %s: %w", g.Name(), err)
 		}
 		if g.Sharing.Backlog > 0 && g.IsGuarded() && len(s.EarlierRuns) == 0 {
-			return g.Resource.Refuse(i18n.Sprintf("consumer group %s has a backlog of %d messages", g.Name(), g.Sharing.Backlog))
+			return g.Resource.Refuse(i18n.Sprintf("consumer group %s has a backlog of %d {message|messages}", g.Name(), g.Sharing.Backlog))
 		}
 		return nil
 	})

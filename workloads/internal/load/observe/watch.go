@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -95,7 +96,7 @@ func (w *OffsetWatcher) FindGroups(ctx context.Context) error {
 // inspectGroup checks that an application's group consumes its topics, and completes g.
 func (w *OffsetWatcher) inspectGroup(ctx context.Context, g *observedGroup) error {
 	if w.Reader == nil {
-		return i18n.Errorf("`watch` reads offsets from the brokers, and gRPC does not show them: add --namesrv HOST:PORT")
+		return i18n.Errorf("`watch` reads offsets from the brokers, and gRPC does not show them: add %s HOST:PORT", option.Namesrv)
 	}
 
 	queues := 0
@@ -236,7 +237,7 @@ func (w *OffsetWatcher) awaitCatchUp(ctx context.Context, since time.Time) error
 	}
 
 	behind := i18n.Count(w.totalLag())
-	w.Collector.ShowNotice(i18n.Sprintf("Waiting for the application to catch up with %s messages …", behind))
+	w.Collector.ShowNotice(i18n.Sprintf("Waiting for the application to catch up with %s {message|messages} …", behind))
 
 	var progress lag.Progress
 	for !w.HaveCaughtUp(since) && progress.Add(w.Clock.Now(), w.totalLag()) {
@@ -252,7 +253,7 @@ func (w *OffsetWatcher) awaitCatchUp(ctx context.Context, since time.Time) error
 		case g.readErr != nil:
 			return g.unreadableError()
 		case !g.client.Filters: // otherwise, the rest may be messages that the group will never consume
-			return i18n.Errorf("consumer group %s is %s messages behind, and its lag has not fallen for %s: "+
+			return i18n.Errorf("consumer group %s is %s {message|messages} behind, and its lag has not fallen for %s: "+
 				"try again when the application has caught up", g.onTarget, i18n.Count(t.Lag()), lag.MaxTimeWithoutProgress)
 		}
 	}

@@ -64,7 +64,7 @@ func (s *stepper) readAt(at time.Duration) bool {
 	// No lower rate would help an application that hangs, and each step would add to its backlog.
 	for _, q := range s.monitor.queues {
 		if q.isService && q.hasHung(s.loadBegan) {
-			s.load.Abort(i18n.Coded("search.hung", "consumer group %s has stopped consuming, and has a backlog of %s messages",
+			s.load.Abort(i18n.Coded("search.hung", "consumer group %s has stopped consuming, and has a backlog of %s {message|messages}",
 				q.group, i18n.Count(int64(q.latest().Backlog))))
 			s.isStopped = true
 		}

@@ -153,7 +153,7 @@ func (c *LossCheck) ReadTopics(ctx context.Context) (*ledger.ReadBack, error) {
 
 	total, _ := c.Collector.Ledger.Progress()
 	if total.Acked >= longReadBack {
-		c.Collector.ShowNotice(i18n.Sprintf("reading %s messages back, to check that none is lost", i18n.Count(total.Acked)))
+		c.Collector.ShowNotice(i18n.Sprintf("reading %s {message|messages} back, to check that none is lost", i18n.Count(total.Acked)))
 	}
 
 	return c.Topics.Read(ctx, c.readLimit(), c.Route.AbsentBrokers())
@@ -216,7 +216,7 @@ func (c *LossCheck) attributeMissing(ctx context.Context, unplanned []*results.O
 		}
 
 		c.Faults.Notes = append(c.Faults.Notes, i18n.Coded("fault.missing",
-			"%d acknowledged messages were missing after %s %s", missing, i18n.Term(f.Action), i18n.Term(f.Target)))
+			"%d acknowledged {message was|messages were} missing after %s %s", missing, i18n.Term(f.Action), i18n.Term(f.Target)))
 		if slices.ContainsFunc(c.Faults.Watched[i+1:], isCorruption) {
 			f.AddNotes(i18n.Coded("fault.laterCorruption", "a later corruption may have destroyed them"))
 		}
@@ -251,7 +251,7 @@ func (c *LossCheck) attributeToOutage(ctx context.Context, o *results.Outage, fo
 
 	if missing, ok := o.Missing.Get(); ok && missing > 0 {
 		c.Faults.Notes = append(c.Faults.Notes, i18n.Coded("outage.missing",
-			"%d acknowledged messages were missing after the outage of %s at %s", missing, o.BrokerName(),
+			"%d acknowledged {message was|messages were} missing after the outage of %s at %s", missing, o.BrokerName(),
 			i18n.Micros(o.AtMillis*1000)))
 	}
 }
