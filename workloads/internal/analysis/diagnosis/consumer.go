@@ -8,11 +8,11 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
+	"rmqbench/workloads/internal/history"
 )
 
 const (
-	// A member is saturated from this utilization on, if its messages wait for minConsumerWait and for twice their processing time.
-	saturation      = 0.7
+	// A saturated member is a finding if its messages wait for minConsumerWait and for twice their processing time.
 	minConsumerWait = 20 * millisecond
 	// outlierFactor is how far a slow member or a hot queue is above the others.
 	outlierFactor = 2
@@ -90,7 +90,7 @@ func (g *groupLoad) saturatesThreads(times results.DeliveryTimes, threads int) b
 
 	// With more work than time, the queue grows for as long as the phase lasts, however short it still is.
 	hasLongQueue := wait >= 2*ratio(times.Processing, times.Count)
-	return wait >= minConsumerWait && (utilization >= 1 || (utilization >= saturation && hasLongQueue))
+	return wait >= minConsumerWait && (utilization >= 1 || (history.AreSaturated(utilization, 1) && hasLongQueue))
 }
 
 // explainBacklog says why the busiest member or queue could not keep up, if it could not.
@@ -128,7 +128,7 @@ func (g *groupLoad) explainBacklog() (finding results.Finding, ok bool) {
 		finding.Part = strconv.Itoa(number)
 	case isHot && hasSpareThreads && isBoundToQueues:
 		finding = newFinding(results.CauseHotQueue, g.Topic, i18n.Sprintf("queue %s is hot", name),
-			i18n.Sprintf("it is one of %d queues and has %s of the messages, which wait %s for group %s",
+			i18n.Sprintf("it is one of %d {queue|queues} and has %s of the messages, which wait %s for group %s",
 				queues, i18n.Percent(ratio(queue.Count, g.total.Count)), i18n.Micros(g.meanWait(queue)), g.Name),
 			i18n.Sprintf("choose keys that are spread more evenly; more members do not help a single queue"))
 		finding.Part = name
