@@ -1,6 +1,7 @@
 done: >-
   A relay rejects all sends for 6 s of a drill. Each of 30 producers sends only once in 1.5 s, but nobody is served for
-  6 s.
+  6 s. A gap ends with the last failure of a producer that does not try again within the stall limit, so the outage can
+  be 1.5 s shorter.
 cluster: the profile go-single, as an external cluster
 flags: --driver wire
 steps:
