@@ -187,7 +187,7 @@ func (s *sourceTexts) scanTemplates(pattern string) {
 			s.t.Fatal(err)
 		}
 		for _, m := range regexp.MustCompile(`translate "([^"]*)"`).FindAllStringSubmatch(string(text), -1) {
-			s.addFormat(m[1], m[1], name)
+			s.addFormat(i18n.CodeOf(m[1]), m[1], name)
 		}
 	}
 }

@@ -296,8 +296,8 @@ var defects = []defect{
 		name:   "unconsumed-as-lost",
 		effect: "a drain that is too short loses messages",
 		mutation: mutation.Mutation{
-			Package: inLoad,
-			Func:    "finalLagCheck.run",
+			Package: inLoad + "/verify",
+			Func:    "FinalLagCheck.Run",
 			Old:     "$isDone := $err == nil && $lag == 0",
 			New:     "§ || ACTIVE",
 		},
@@ -337,9 +337,9 @@ var defects = []defect{
 		name:   "dead-generator-tallies",
 		effect: "a generator that dies takes its last interval with it",
 		mutation: mutation.Mutation{
-			Package: inLoad,
-			Func:    "collector.runRound",
-			Old:     "$request.Tallies || $c.generators.isRemote()",
+			Package: inLoad + "/collect",
+			Func:    "Collector.runRound",
+			Old:     "$request.Tallies || $c.generators.IsRemote()",
 			New:     "§ && !ACTIVE",
 		},
 	},
