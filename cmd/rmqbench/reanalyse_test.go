@@ -62,4 +62,21 @@ func TestReanalyse(t *testing.T) {
 			t.Errorf("%s: run.json has changed", c.name)
 		}
 	}
+
+	for _, c := range []struct {
+		file string
+		data []byte
+		says string
+	}{
+		{results.HistoryFile, history, `"result":"PASS"`},
+		{"phases.hlog", nil, "missing or truncated"},
+		{results.RunFile, bytes.Replace(saved, []byte(`"id": "`), []byte(`"id": "other-`), 1), "belongs to another run"},
+	} {
+		if err := os.WriteFile(filepath.Join(dir, c.file), c.data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if stdout, stderr, _ := execute(t, "report", "--reanalyse", "--json", dir); !strings.Contains(stdout+stderr, c.says) {
+			t.Errorf("after a change of %s, the output lacks %q: %s", c.file, c.says, stderr)
+		}
+	}
 }

@@ -3,6 +3,8 @@ package runner
 import (
 	"rmqbench/internal/bug"
 	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/analysis/diagnosis"
 	"rmqbench/workloads/internal/ledger"
 )
@@ -28,6 +30,11 @@ func withLedger(rec *results.Record, err error) (*results.Record, error) {
 	}
 
 	ledger.Recover(rec)
+
+	// Without a readable history, the run keeps the outages that its timeline has announced.
+	if m, err := analysis.Replay(rec, func(*workloads.Plan) error { return nil }); err == nil {
+		rec.Run.Outages = m.Stream.Outages.All()
+	}
 	if rec.Run.Diagnosis, err = tryDiagnose(rec); err != nil { // the run must stay readable
 		rec.AddProblem("diagnosis.failed", "The diagnosis is missing: %v", err)
 	}

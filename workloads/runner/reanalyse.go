@@ -30,6 +30,7 @@ func Reanalyse(rec *results.Record, thresholds ...string) error {
 	}
 
 	m.Conclude()
+	rec.Run.Verdict.Result = rec.Run.Result()
 	rec.Run.Diagnosis = diagnosis.Of(rec)
 	return nil
 }

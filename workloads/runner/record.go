@@ -16,6 +16,7 @@ import (
 	"rmqbench/internal/spool"
 	"rmqbench/results"
 	"rmqbench/workloads/calibrate"
+	"rmqbench/workloads/internal/analysis"
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/history"
 	"rmqbench/workloads/internal/load"
@@ -119,6 +120,8 @@ func (r *run) saveEvidence() error {
 	if r.evidence == nil {
 		return nil
 	}
+
+	r.evidence.HistogramBytes = analysis.HistogramBytes(os.DirFS(r.dir))
 	return history.Write(r.writer.History(), history.Entry{Evidence: r.evidence})
 }
 

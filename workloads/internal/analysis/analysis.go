@@ -50,6 +50,7 @@ func (m *Measurement) Conclude() {
 	run.Faults = cloneFaults(m.Faults)
 	m.Stream.Outages.Describe(run)
 	outage.Attribute(run)
+	m.Stream.Outages.DropUnusedGaps(run)
 	for i := range run.Phases {
 		backlog.Describe(&run.Phases[i], m.Curves)
 	}

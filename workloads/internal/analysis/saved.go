@@ -1,6 +1,7 @@
 package analysis
 
 import (
+	"io/fs"
 	"path/filepath"
 
 	"rmqbench/internal/i18n"
@@ -9,6 +10,19 @@ import (
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/history"
 )
+
+const histogramFile = results.LogPhases + ".hlog"
+
+var errOtherRun = i18n.Errorf("the history belongs to another run")
+
+// HistogramBytes returns history.Evidence.HistogramBytes for the files of a run, or 0 if there is no such log.
+func HistogramBytes(files fs.FS) int64 {
+	info, err := fs.Stat(files, histogramFile)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
 
 // Replay reads the history of a saved run, and returns its measurement, whose Run is that of rec. No file
 // is changed. amend may change the limits of the plan's thresholds, and append others without windows. Its
@@ -36,8 +50,10 @@ func replay(rec *results.Record, amend func(*workloads.Plan)) (*Measurement, err
 	m := new(Measurement)
 	var evidence *history.Evidence
 	var events history.Events
+	var runID string
 	err = history.Read(file, func(entry *history.Entry) {
 		if m.Stream == nil {
+			runID = entry.Setup.RunID
 			plan := entry.Setup.Plan
 			amend(plan)
 			m.Case = *judge.Of(plan, rec)
@@ -56,12 +72,16 @@ func replay(rec *results.Record, amend func(*workloads.Plan)) (*Measurement, err
 	switch {
 	case err != nil:
 		return nil, err
+	case runID != "" && runID != run.ID:
+		return nil, errOtherRun
 	case rec.Recovered:
 		m.assumeKilled(events)
 	case evidence == nil:
 		return nil, i18n.Errorf("the history is truncated after %s of the run", i18n.Tenths(m.Stopped))
 	case len(evidence.Backlogs) != len(run.Phases) || len(evidence.Groups) != len(run.Ledger.Groups):
-		return nil, i18n.Errorf("the history belongs to another run")
+		return nil, errOtherRun
+	case HistogramBytes(rec.Files()) < evidence.HistogramBytes:
+		return nil, i18n.Errorf("the histograms in %s are missing or truncated", histogramFile)
 	default:
 		m.Evidence = *evidence
 	}

@@ -20,6 +20,9 @@ type Evidence struct {
 	// incomplete.
 	Failures []i18n.Message
 
+	// HistogramBytes is the size of the log results.LogPhases, whose format does not show a truncation.
+	HistogramBytes int64
+
 	// Faults have what their probes and the read-back have found, and nothing about the workload's clients.
 	Faults []results.Fault
 	// MissingAfter has results.Outage.Missing of the outages that overlap no fault, by their AtMillis.

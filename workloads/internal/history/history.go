@@ -49,6 +49,7 @@ const MaxSpans = 20_000_000
 
 // Setup is what is known before the load.
 type Setup struct {
+	RunID       string          `json:",omitzero"`
 	Plan        *workloads.Plan // with its checks; without secrets, bodies and traces
 	Subscribers []Subscriber
 

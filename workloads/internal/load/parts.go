@@ -165,6 +165,7 @@ const proxyRouteInterval = 20 * time.Second
 // describeSetup returns the first entry of the history.
 func (co *coordinator) describeSetup(subscribers []history.Subscriber) *history.Setup {
 	setup := &history.Setup{
+		RunID:         co.cfg.Record.ID,
 		Plan:          co.plan.WithoutSecrets(),
 		Subscribers:   subscribers,
 		RouteInterval: co.layout.RoutePollInterval,

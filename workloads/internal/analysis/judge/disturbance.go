@@ -22,6 +22,28 @@ func survivesInterruption(threshold workloads.Threshold, value float64) bool {
 	return (isCount || hasEnded) && value >= threshold.Value && !threshold.Holds(math.Inf(1))
 }
 
+// valueSoFar returns the value of a threshold, in which an outage that has not ended has its observed length.
+func (r *review) valueSoFar(threshold workloads.Threshold, value float64) float64 {
+	if !math.IsInf(value, 1) {
+		return value
+	}
+
+	run := *r.Run
+	run.OutageTotals = map[string]results.OutageTotals{}
+	for clients, totals := range r.Run.OutageTotals {
+		totals.Open = false
+		run.OutageTotals[clients] = totals
+	}
+	run.Faults = slices.Clone(run.Faults)
+	for i := range run.Faults {
+		run.Faults[i].Open = nil
+	}
+
+	ended := r.Case
+	ended.Run = &run
+	return ended.evaluateWhole(threshold).value
+}
+
 // mayBeDueToDisturbance reports whether a threshold that has failed with a value might have held with a perfect generator.
 func (r *review) mayBeDueToDisturbance(threshold workloads.Threshold, value float64) bool {
 	return r.isDisturbed && !r.survivesDisturbance(threshold, value)

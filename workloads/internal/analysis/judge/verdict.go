@@ -170,7 +170,7 @@ func (r *review) judgeFailure(threshold workloads.Threshold, evaluation evaluati
 		return result
 	}
 
-	mayBeDueToStop := r.wasStopped() && !survivesInterruption(threshold, evaluation.value)
+	mayBeDueToStop := r.wasStopped() && !survivesInterruption(threshold, r.valueSoFar(threshold, evaluation.value))
 	if mayBeDueToStop || r.mayBeDueToDisturbance(threshold, evaluation.value) {
 		return withoutProof(result)
 	}

@@ -38,6 +38,24 @@ func Attribute(run *results.Run) {
 	}
 }
 
+// DropUnusedGaps follows Attribute. It removes the gap of 0 from a fault after which those clients used
+// no path, because they cannot show that the fault was harmless.
+func (f *Finder) DropUnusedGaps(run *results.Run) {
+	lastUse := map[string]time.Duration{}
+	for path, inUse := range f.served {
+		lastUse[clientsOf(path)] = max(lastUse[clientsOf(path)], inUse.to)
+	}
+
+	for _, fault := range run.Faults {
+		for clients, gaps := range fault.Ranges {
+			if gaps.Paths == 0 && lastUse[clients] < fromMillis(fault.AtMillis) {
+				delete(fault.Ranges, clients)
+				delete(fault.Gap, results.LongestGapOf(clients))
+			}
+		}
+	}
+}
+
 // linkFaults finds the faults among the events of an outage, and adds up the messages that they have lost.
 func linkFaults(o *results.Outage, faults []results.Fault) {
 	missing := results.Counted(0)

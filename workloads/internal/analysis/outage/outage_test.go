@@ -280,3 +280,30 @@ func TestGapGoesOnDuringStall(t *testing.T) {
 		}
 	}
 }
+
+func TestFaultHasOnlyItsOwnGap(t *testing.T) {
+	t.Parallel()
+
+	f := newTestFinder(fault("a", 4*sec, 10*sec), fault("a", 10*sec, 20*sec), fault("a", 101*sec, 102*sec))
+	play(f, 10*ms, func(s *send) {
+		reject(4*sec, 6*sec)(s)
+		reject(10*sec, 15*sec)(s)
+	})
+
+	run := new(results.Run)
+	for _, at := range []int64{4000, 10_000, 101_000} {
+		run.Faults = append(run.Faults, results.Fault{Action: "kill", Node: "a", AtMillis: at, Gap: map[string]int64{}})
+	}
+	f.Describe(run)
+	Attribute(run)
+	f.DropUnusedGaps(run)
+
+	var got []string
+	for _, fault := range run.Faults {
+		micros, isKnown := fault.Length(results.GapClient)
+		got = append(got, fmt.Sprintf("%.1f %t", micros/1e6, isKnown))
+	}
+	if want := []string{"2.0 true", "5.0 true", "0.0 false"}; !slices.Equal(got, want) {
+		t.Errorf("the gaps are %q, want %q", got, want)
+	}
+}

@@ -125,15 +125,16 @@ func compareStarts(a, b results.Outage) int {
 
 func compareLengths(a, b gap) int { return cmp.Compare(a.length(), b.length()) }
 
-func (g gap) clients() string {
-	if g.span.Consumes {
+func clientsOf(path history.Path) string {
+	if path.Consumes {
 		return results.Consumers
 	}
 	return results.Producers
 }
 
-func (g gap) broker() string { return cmp.Or(g.span.Broker, results.Unattributed) }
-func (g gap) millis() int64  { return g.to.Milliseconds() - g.from.Milliseconds() }
+func (g gap) clients() string { return clientsOf(g.span.Path) }
+func (g gap) broker() string  { return cmp.Or(g.span.Broker, results.Unattributed) }
+func (g gap) millis() int64   { return g.to.Milliseconds() - g.from.Milliseconds() }
 
 func (f *Finder) groupOf(path history.Path) string {
 	if !path.Consumes {
@@ -177,7 +178,7 @@ func (f *Finder) newOutage(gaps []gap, extent period) results.Outage {
 
 	o.Gaps = summarizeGaps(slices.Collect(maps.Values(worst)))
 	o.Places = f.listPlaces(gaps, worst)
-	o.Events = f.listEvents(silence, o.Places)
+	o.Events = f.listEvents(silence, extent.from, o.Places)
 	for path, inUse := range f.served {
 		if _, isAffected := worst[path]; path.Consumes == longest.span.Consumes && (isAffected || inUse.overlaps(extent)) {
 			o.PathsInUse++
@@ -238,9 +239,19 @@ func (f *Finder) listPlaces(gaps []gap, worst map[history.Path]gap) (places []re
 }
 
 // listEvents returns the events that overlap the time in which the paths of an outage made no progress.
-// An event takes up to the stall limit to reach the clients.
-func (f *Finder) listEvents(silence period, places []results.OutagePlace) (events []results.OutageEvent) {
+// An event takes up to the stall limit to reach the clients. But a fault that was over when the outage began
+// gives way to one that was not, because a postponed fault begins as soon as the previous one is undone.
+func (f *Finder) listEvents(silence period, began time.Duration, places []results.OutagePlace) (events []results.OutageEvent) {
+	wasOver := func(e history.Event) bool { return e.Kind == history.Fault && e.To < began+history.Resolution }
+	hasCurrentFault := slices.ContainsFunc(f.events, func(e history.Event) bool {
+		return e.Kind == history.Fault && !wasOver(e) && e.NotBefore <= silence.to
+	})
+
 	for _, event := range f.events {
+		if hasCurrentFault && wasOver(event) {
+			continue
+		}
+
 		isOfGroup := func(place results.OutagePlace) bool { return place.Group == event.Subject }
 		isOfOthers := event.Kind == history.GroupStep && !slices.ContainsFunc(places, isOfGroup)
 		if isOfOthers || !silence.overlaps(period{event.NotBefore, event.To + stallLimit}) {

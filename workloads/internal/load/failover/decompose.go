@@ -13,7 +13,9 @@ func (o *observations) addProbeResults(f *results.Fault, injectedAt, now time.Du
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if o.unprobed {
+	// The next fault may end the probes before any that were sent after this fault has a result.
+	hasResult := o.newProducers.lastServed > injectedAt+probeInterval || o.newProducers.waitingSince != never
+	if o.unprobed || !hasResult {
 		return
 	}
 

@@ -48,7 +48,8 @@ func (in *interval) begin() time.Duration { return min(in.to, max(in.from, in.re
 
 // recordServed records a successful response to a request that was sent at called.
 func (t *gapTracker) recordServed(requested, called, now time.Duration) {
-	if now <= t.lastServed { // a later response was already recorded
+	t.addLateWait(requested, now, false) // after a freeze, the oldest request need not be answered first
+	if now <= t.lastServed {             // a later response was already recorded
 		return
 	}
 

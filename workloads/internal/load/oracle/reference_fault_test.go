@@ -73,7 +73,15 @@ func (r *reference) checkFaultGap(n node, clients, gap string) (worst *node) {
 	}
 
 	measured := r.run.child("outageTotals").child(clients).exists()
-	gaps.require(gap, (gaps.values[gap] == 0.0) == measured, "0 if outages are measured")
+
+	// Clients that did nothing after the fault cannot show that it was harmless.
+	after := r.start + ms*time.Duration(n.count("atMillis")+1)
+	wereActive := some(r.sent, func(m *message) bool { return r.isAcked(m) && m.done > after })
+	if clients == "consumers" {
+		wereActive = some(r.receipts, func(d receipt) bool { return d.message != nil && r.isAcked(d.message) && d.done > after })
+	}
+	isUnknown := gaps.values[gap] == nil && !wereActive
+	gaps.require(gap, isUnknown || (gaps.values[gap] == 0.0) == measured, "0 if outages are measured")
 	return nil
 }
 
