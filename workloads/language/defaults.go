@@ -98,6 +98,8 @@ func canCount(p *workloads.Plan, metric string) bool {
 		return changesGroups(p)
 	case p.ConsumesOnly():
 		return metric == results.KindCorrupt || metric == results.MetricUnrecovered
+	case metric == results.KindVisible && len(p.Consumers) == 0: // the read-back can find such a message
+		return p.Uses(workloads.Transactions)
 	case !p.ReceivesOwnMessages():
 		return slices.Contains([]string{results.KindLost, results.KindCorrupt, results.KindOffsetConflict, results.MetricUnrecovered},
 			metric)

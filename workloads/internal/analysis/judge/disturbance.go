@@ -39,7 +39,7 @@ func (r *review) valueSoFar(threshold workloads.Threshold, value float64) float6
 		run.Faults[i].Open = nil
 	}
 
-	ended := r.Case
+	ended := *r.Case
 	ended.Run = &run
 	return ended.evaluateWhole(threshold).value
 }

@@ -3,6 +3,7 @@ package judge_test
 import (
 	"testing"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads/internal/analysis/judge"
 )
@@ -141,6 +142,13 @@ func TestThresholds(t *testing.T) {
 				w.Run.OutageTotals = map[string]results.OutageTotals{results.Producers: {Count: 1, Open: true}}
 			},
 			want: fail, says: lines{"refuted outage.max <= 5s: an outage that did not end. It counts"},
+		}, {
+			name: "the run is interrupted in an outage", workload: "thresholds: [outage.max <= 5s, outage.max <= 9s]",
+			happens: func(w *world) {
+				w.Run.OutageTotals = map[string]results.OutageTotals{results.Producers: {Count: 1, MaxMillis: 6000, Open: true}}
+				w.Abort.Reason = i18n.Plain("interrupted")
+			},
+			want: fail, says: lines{"interrupted", "refuted outage.max <= 5s", "unknown outage.max <= 9s"},
 		},
 	})
 }
