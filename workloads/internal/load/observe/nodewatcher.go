@@ -72,7 +72,7 @@ func (w *NodeWatcher) Poll(ctx context.Context) {
 			if wasDown {
 				event.To = now
 				delete(w.down, node.Name)
-				w.recordChange(event, "up", now, i18n.Coded("node.up", "%s is up again", node.Name))
+				w.recordChange(event, "up", now, i18n.Coded("node.up", "node %s is up again", node.Name))
 			}
 		case wasUp && !wasDown && !w.Live.HasFaultOn(node.Name) && !w.Collector.IsInjecting(node.Name): // a fault is an event already
 			event = history.Event{
@@ -85,7 +85,7 @@ func (w *NodeWatcher) Poll(ctx context.Context) {
 				To:        history.Never,
 			}
 			w.down[node.Name] = event
-			w.recordChange(event, string(history.NodeDown), now, i18n.Coded("node.down", "%s is down", node.Name))
+			w.recordChange(event, string(history.NodeDown), now, i18n.Coded("node.down", "node %s is down", node.Name))
 		}
 	}
 }
