@@ -53,7 +53,7 @@ func TestLiveTimeline(t *testing.T) {
 		want := []string{
 			"1000 a true", "2000 1500 action billing: pause billing: consumes nothing for 1s",
 			"4000 3200 failed any master: kill any master failed: the run did not start this cluster, so no fault was injected",
-			"10000 9950 route a: a is down",
+			"10000 9950 route a: node a is down",
 			"10000 a false",
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
