@@ -1,6 +1,6 @@
 //go:build application
 
-// Package application checks that a run with the driver client-java predicts the outages of a Java application. An
+// Package application compares the outages of a run with the driver client-java with those of a Java application. An
 // ordinary application, testdata/Shop.java, runs beside the run on the same cluster, and its log is compared with the
 // run's results. The test knows only what a user knows: the command, the run's directory and the documentation.
 package application
