@@ -65,7 +65,7 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 		})
 
 		f.conns = append(f.conns, far)
-		cfg.Generators = append(cfg.Generators, collect.GeneratorConn{near, fmt.Sprint("pod-", i)})
+		cfg.Generators = append(cfg.Generators, collect.GeneratorConn{Conn: near, Host: fmt.Sprint("pod-", i)})
 	}
 
 	return cfg
