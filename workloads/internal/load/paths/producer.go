@@ -70,14 +70,14 @@ func (p *Producer) AddResult(m *driver.Message, r *driver.Result, called, ended 
 			called = ended
 		}
 		path := p.pathOf(r.Broker, called)
-		path.endIfLeft(called, p.lastAck, history.StallLimit)
+		path.endIfLeft(called, p.lastAck)
 		path.addAck(called, ended, messages)
 		p.lastAck = max(p.lastAck, ended)
 	case r.Broker == "" && len(p.paths) > 0:
 		p.addUnnamedFailure(called, ended, messages)
 	default:
 		path := p.pathOf(r.Broker, called)
-		path.endIfLeft(called, p.lastAck, idleAfter)
+		path.endIfLeft(called, p.lastAck)
 		path.addWork(called, ended, messages, 0)
 	}
 }
@@ -129,10 +129,10 @@ func (p *sendPath) beginSilence(at time.Duration) {
 	p.current = silence{Span: history.Span{Path: p.served.Path, From: history.Never, LastProgress: at, NextProgress: history.Never}}
 }
 
-// endIfLeft ends the current silence before a send, if the producer has used only other brokers for some time
+// endIfLeft ends the current silence before a send, if the producer has used only other brokers for idleAfter
 // since its last work. Otherwise the span would cover the time in which nobody used the path.
-func (p *sendPath) endIfLeft(called, lastAck, minAbsence time.Duration) {
-	if p.current.From == history.Never || min(called, lastAck)-p.current.To < minAbsence {
+func (p *sendPath) endIfLeft(called, lastAck time.Duration) {
+	if p.current.From == history.Never || min(called, lastAck)-p.current.To < idleAfter {
 		return
 	}
 
