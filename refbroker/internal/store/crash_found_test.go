@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -240,4 +241,36 @@ func TestUnsyncedDirectoryEntry(t *testing.T) {
 		}
 		return true
 	}))
+}
+
+// TestKillWhileAFailedWriteIsCleared: the first record of the write may be erased while later ones are
+// still intact. Recovery must take that for the end of the log, and not for damage.
+func TestKillWhileAFailedWriteIsCleared(t *testing.T) {
+	t.Parallel()
+
+	for seed := range uint64(10) {
+		disk := vfstest.NewDisk(seed, 0)
+		cfg := smallConfig("/store")
+		fails := false
+		s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, _ string) error {
+			if op != vfstest.OpWrite || !fails {
+				return nil
+			}
+			return vfstest.Torn{N: 1000, Err: syscall.ENOSPC}
+		}), cfg)
+
+		s.put(message("T", 0, "x"))
+		s.allDurable()
+
+		fails = true
+		disk.DieAfter(1) // the write
+		s.appendBatch(slices.Repeat([]protocol.Message{*message("T", 0, "y")}, 10))
+		equal(t, disk.Down(), true)
+		disk.Kill()
+
+		s = openWithoutLoops(t, disk, cfg)
+		_, err := readLog(s.Store)
+		must(t, err)
+		s.put(message("T", 0, "z"))
+	}
 }

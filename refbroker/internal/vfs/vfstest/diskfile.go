@@ -411,7 +411,9 @@ func (f *diskFile) PunchHole(off, count int64) error {
 		n := f.node
 		end := min(off+count, n.size)
 		if dying && end > off {
-			end = off + f.disk.random.Int64N(end-off+1)
+			if stop := off + f.disk.random.Int64N(end-off+1); stop < end {
+				end = stop - stop%vfs.SectorSize // like a write, it is never interrupted inside a sector
+			}
 		}
 		if off >= end {
 			return nil
