@@ -98,8 +98,10 @@ func canCount(p *workloads.Plan, metric string) bool {
 		return changesGroups(p)
 	case p.ConsumesOnly():
 		return metric == results.KindCorrupt || metric == results.MetricUnrecovered
-	case metric == results.KindVisible && len(p.Consumers) == 0: // the read-back can find such a message
+	case metric == results.KindVisible: // the read-back can find such a message without any consumer
 		return p.Uses(workloads.Transactions)
+	case metric == results.KindMisrouted: // also to a group that reads a service's results
+		return len(p.Consumers) > 0
 	case !p.ReceivesOwnMessages():
 		return slices.Contains([]string{results.KindLost, results.KindCorrupt, results.KindOffsetConflict, results.MetricUnrecovered},
 			metric)
