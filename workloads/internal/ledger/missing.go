@@ -5,7 +5,7 @@ import "rmqbench/results"
 // A message is missing for a subscriber if it was acknowledged and never received, or if its handler failed and the message
 // was neither retried nor found in the dead letter queue. A missing message counts as the first of these that applies:
 //
-//   - Skipped: a rewind has moved the group past it (takeSkip), or it has become a dead letter without any delivery.
+//   - Skipped: it was never delivered, and a rewind has moved the group past it (takeSkip) or it has become a dead letter.
 //   - Lost: there is evidence that it will never be delivered (isLost).
 //   - Left: it may still be delivered.
 
@@ -57,9 +57,8 @@ func (s *summarizer) addMissingMessages(account *account, subscription *subscrip
 
 	for seq := range eachNumber(subscription.pendingRetries.Minus(&subscription.dead)) {
 		message := s.describeMissing(account, subscription, seq)
-		if wasSkipped := s.classifyMissing(&message); !wasSkipped {
-			subscriber.counts.Unretried++
-		}
+		s.classifyMissing(&message)
+		subscriber.counts.Unretried++
 	}
 }
 
@@ -187,6 +186,11 @@ func (s *summarizer) isLost(message *missingMessage) bool {
 // takeSkip reports whether a rewind has skipped a missing message. A message with a known offset was skipped if that offset
 // was. Any other message may claim one of the skipped offsets that belong to no known message.
 func (s *summarizer) takeSkip(message *missingMessage) bool {
+	// A rewind does not reset the retry topic, so it does not show that a retry is no longer owed.
+	if message.awaitsRetry() {
+		return false
+	}
+
 	if offset := message.observation.Offset; offset >= 0 {
 		return message.queue != nil && message.queue.skipped.Has(offset)
 	}
@@ -208,7 +212,7 @@ func (s *summarizer) couldBeSkipped(message *missingMessage) bool {
 	// What even a read of all stored messages has left unread is still held back by the broker, outside any queue.
 	isStillHeldBack := s.state.readAll && message.isUnread()
 
-	return !wasSentLater && !isStillHeldBack && !message.awaitsRetry()
+	return !wasSentLater && !isStillHeldBack
 }
 
 // countUnclaimedSkips sets subscriberSummary.unclaimedSkips.
