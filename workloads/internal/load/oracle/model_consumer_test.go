@@ -261,7 +261,9 @@ func (m *member) deliver(batch []*transfer, handOver, commit time.Duration) {
 // logDelivery returns a message as the handler gets it.
 func (m *member) logDelivery(t *transfer, call int) *driver.Received {
 	r := t.received()
-	if m.hazard.relabels && !strings.HasPrefix(r.Topic, m.group.topic) {
+
+	// Under the name of the results' topic, a message would be exactly what a service that forwards it sends.
+	if m.hazard.relabels && m.group != m.reader() && !strings.HasPrefix(r.Topic, m.group.topic) {
 		r.Topic = m.cfg.Topics()[0]
 	}
 

@@ -139,7 +139,7 @@ func (p *properties) checkServiceBlame() {
 		p.violate("no false accusation", "noResult fails, although the service was still answering")
 	}
 
-	hasLongStopped := lastResult > 0 && lastResult < p.stopped-stillAnswering
+	hasLongStopped := lastResult > 0 && lastResult < p.stopped-stillAnswering && !p.hasShortDrain()
 	if dropped > 0 && hasLongStopped && p.result != "FAIL" && !p.wasCutShort() && !p.generatorHadFault() {
 		p.violate("the right party is blamed", "%s instead of FAIL, although the service has dropped %d requests", p.result, dropped)
 	}

@@ -107,6 +107,11 @@ func (r *reference) collectFlows(g *consumerGroup) {
 
 	finished := map[*message]*sample{}
 	for _, first := range flows {
+		// Only the generator of the first message knows when the flow began, and it may have died before it reported that.
+		if !r.isKnown(first.generator, r.ready(first)) {
+			continue
+		}
+
 		if end := r.endOfFlow(first, g, byFlow[first]); end != never {
 			finished[first] = r.newSample(first, "flow", g)
 			finished[first].complete(end)

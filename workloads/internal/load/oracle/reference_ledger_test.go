@@ -194,8 +194,10 @@ func (r *reference) lossBounds(c *consumerGroup, skipped int) (low, high int) {
 // awaitsRetry reports whether the target has not repeated a message since a handler last failed it. The first delivery of a
 // second stored copy is no repetition: the target still holds the retry of the copy that failed.
 func (r *reference) awaitsRetry(c claim) (awaits bool) {
-	for _, d := range r.byClaim[c] {
-		isNewCopy := d.cause == "" && d.attempt == 0
+	for i, d := range r.byClaim[c] {
+		// After a rewind, the model gives the cause "replayed" even to an offset that it had not delivered yet.
+		isNewPlace := !some(r.byClaim[c][:i], func(o receipt) bool { return o.place == d.place })
+		isNewCopy := (d.cause == "" || isNewPlace) && d.attempt == 0
 		awaits = r.isUnfinished(d) || (awaits && isNewCopy)
 	}
 	return awaits

@@ -92,7 +92,7 @@ func (r *reference) checkResultThreshold(n node, t threshold) {
 
 	isMeasured := counts.count("requests") > 0 && !r.findsNoValue()
 	wasStillAnswering := some(r.matches.receipts, func(d receipt) bool {
-		return d.answer.request != nil && d.at > r.stop-stillAnswering
+		return d.answer.request != nil && (d.at > r.stop-stillAnswering || r.hasShortDrain())
 	})
 	mayBeOpen := t.metric == "noResult" && !t.holds(v) && (wasStillAnswering || r.cutShort)
 	n.expectResult(t, v, !isMeasured || (mayBeOpen && n.flag("open")))
@@ -100,6 +100,10 @@ func (r *reference) checkResultThreshold(n node, t threshold) {
 
 // stillAnswering is for how long after its latest result a service may count as still at work.
 const stillAnswering = 5 * sec
+
+// hasShortDrain reports whether the drain is too short to show that a service has stopped. Silence during the load does not
+// show that, because the service may have had no requests.
+func (s *scenario) hasShortDrain() bool { return s.drain().duration < 3*sec }
 
 func (r *reference) isOfService(t threshold) bool {
 	return r.service != nil && (t.isOfResults() || t.op == "flow") && (t.group == "" || t.group == r.reader().name)

@@ -135,11 +135,17 @@ func (r *reference) checkBatches(n node, g *producerGroup, end time.Duration, ow
 }
 
 func (r *reference) matchArrivals(n node, g *producerGroup, from time.Duration, times []time.Duration, sends []*message) {
+	// If an arrival is due at the very moment at which the run is stopped, either may come first.
+	droppedBefore := len(r.dropped)
+	precededStop := func(ready time.Duration) bool {
+		return ready == r.stop && r.reportedDrops(n, g) > len(r.dropped)-droppedBefore
+	}
+
 	for _, at := range times {
 		at += from
 		if len(sends) > 0 && (sends[0].intended-at).Abs() <= us {
 			sends = sends[1:]
-		} else if ready := r.awake(at); ready < min(r.stop, r.lastReport) {
+		} else if ready := r.awake(at); ready < min(r.stop, r.lastReport) || precededStop(ready) {
 			inFlight := count(r.messages, func(m *message) bool {
 				return m.group == g && m.leadsBatch && m.intended < at && m.done >= ready
 			})
@@ -152,6 +158,14 @@ func (r *reference) matchArrivals(n node, g *producerGroup, from time.Duration, 
 	if len(sends) > 0 {
 		n.require("schedule", false, fmt.Sprint("no send of ", g.name, " at ", sends[0].intended-r.start))
 	}
+}
+
+// reportedDrops returns how many messages of a group the run says it has dropped in a phase.
+func (r *reference) reportedDrops(phase node, g *producerGroup) int {
+	own := where(phase.list("operations"), func(op node) bool {
+		return op.text("group") == g.name || len(r.producers) == 1
+	})
+	return sum(own, func(op node) int { return op.child("errors").count("dropped") })
 }
 
 // lateness returns how late the scheduled messages were. The wait for an earlier message of a key is not lateness.

@@ -479,6 +479,25 @@ func (s *scenario) drawEvent(d dice, p *phase) {
 	}
 }
 
+// addRareCase gives some seeds a combination that independent draws produce only once in hundreds of seeds.
+func (s *scenario) addRareCase() {
+	switch {
+	case s.seed%64 == 24:
+		// A run without producers ends in the middle of its backlog, and is further in some queues than in others.
+		s.others.backlog = 1200
+		s.topics[0].queues = 2
+		s.consumers[0].members = 2
+		s.consumers[0].processing = 40 * ms
+	case s.seed%32 == 7 && len(s.consumers) > 1:
+		// Several groups wait for a broker, and no anomaly leaves the reference in doubt that this is an outage.
+		s.target.shares = map[string]float64{}
+		s.target.failures = []failure{{"withhold", s.target.brokers[0], span{400*ms + us, 2900*ms + us}}}
+	case s.seed%5 == 0:
+		// The delay levels are unknown even with admin rights, as they are if the brokers disagree.
+		s.target.hidesLevels = true
+	}
+}
+
 // knowsDueTimes reports whether a run can tell when its delayed messages are due.
 func (s *scenario) knowsDueTimes() bool {
 	return !s.target.hidesLevels || !some(s.producers, func(p *producerGroup) bool { return p.kind == "level" })
