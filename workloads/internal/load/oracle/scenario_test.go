@@ -488,8 +488,10 @@ func (s *scenario) addRareCase() {
 		s.topics[0].queues = 2
 		s.consumers[0].members = 2
 		s.consumers[0].processing = 40 * ms
-	case s.seed%32 == 7 && len(s.consumers) > 1:
+	case s.seed%32 == 7 && len(s.consumers) > 0 && !s.sends("request", "priority"):
 		// Several groups wait for a broker, and no anomaly leaves the reference in doubt that this is an outage.
+		idle := &consumerGroup{name: "idle", topic: s.producers[0].topic, mode: "push", members: 1}
+		s.consumers = append(s.consumers, idle)
 		s.target.shares = map[string]float64{}
 		s.target.failures = []failure{{"withhold", s.target.brokers[0], span{400*ms + us, 2900*ms + us}}}
 	case s.seed%5 == 0:
