@@ -51,12 +51,12 @@ var importRules = []struct{ from, to string }{
 	{"~/drivers/*/...", "workloads workloads/driver ~/drivers/rocketmq ~/drivers/grpcapi ~/drivers/othersystem"},
 	{"~/drivers", "workloads/driver/... ~/drivers/... ~/usage profiles profiles/target internal/filter"},
 
-	// The analysis knows only the plan, the history and the record. The judge uses the names of requests from package driver.
-	{"~/analysis/judge", "workloads ~/arrival ~/history workloads/driver workloads/sysmon/interference profiles/faults results"},
+	// The analysis knows only the plan, the history and the record.
+	{"~/analysis/judge", "workloads ~/arrival ~/history workloads/sysmon/interference profiles/faults results"},
 	{"~/analysis/...", "workloads ~/analysis/... ~/history results results/stats"},
 
 	// The engine knows no protocol: it reaches a cluster through a driver.
-	{"~/history", "workloads workloads/driver workloads/sysmon/interference results"},
+	{"~/history", "workloads workloads/sysmon/interference results"},
 	{"~/ledger", enginePackages + "~/history"},
 	{"~~/paths", "~/history workloads/driver results"},
 	{"~~/recorder", enginePackages + "~/ledger ~~/layout"},
@@ -150,6 +150,7 @@ type goPackage struct {
 	Name       string
 	GoFiles    []string
 	Imports    []string
+	Deps       []string
 }
 
 // root is the top of the repository.
@@ -165,7 +166,7 @@ func root(t testing.TB) string {
 func packages(t *testing.T) []goPackage {
 	t.Helper()
 
-	cmd := exec.Command("go", "list", "-json=ImportPath,Name,GoFiles,Imports", "./...")
+	cmd := exec.Command("go", "list", "-json=ImportPath,Name,GoFiles,Imports,Deps", "./...")
 	cmd.Dir = root(t)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -240,6 +241,11 @@ func TestImportsGoOneWay(t *testing.T) {
 		for _, b := range bad {
 			t.Errorf("%s imports %s, which docs/design.md forbids", from, b)
 		}
+
+		isAnalysis := matches("~/analysis/...", from) || matches("~/history", from)
+		if isAnalysis && slices.Contains(p.Deps, "rmqbench/workloads/driver") {
+			t.Errorf("%s depends on workloads/driver, directly or through another package", from)
+		}
 	}
 }
 
@@ -260,6 +266,8 @@ func TestImportRules(t *testing.T) {
 		{"workloads/driver/wire", "rmqbench/workloads/language", true},
 		{"workloads/internal/analysis/judge", "rmqbench/workloads/language", true},
 		{"workloads/internal/analysis/judge", "rmqbench/workloads/internal/load", true},
+		{"workloads/internal/analysis/judge", "rmqbench/workloads/driver", true},
+		{"workloads/internal/history", "rmqbench/workloads/driver", true},
 		{"workloads/internal/load", "rmqbench/profiles", false},
 		{"workloads/internal/load", "rmqbench/refbroker/remoting", true},
 		{"workloads/internal/load", "rmqbench/workloads/driver/wire", true},

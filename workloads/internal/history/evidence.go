@@ -5,7 +5,6 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/workloads/driver"
 	"rmqbench/workloads/sysmon/interference"
 )
 
@@ -45,8 +44,8 @@ type Evidence struct {
 	Curves       []GroupCurve
 	Backlogs     []Backlog // by phase of the run
 	ClientErrors []ClientError
-	// Behaviors are those of all generators. Their groups have the names of the plan, and their times are times of the run.
-	Behaviors []driver.Behavior
+	// Behaviors are the sums over all generators, one for each group and kind.
+	Behaviors []Behavior
 
 	Generators []GeneratorHealth // without those that have died
 	// GeneratorFaults say that requests failed because a generator lacked files or ports, or because its JVM stalled.
@@ -97,7 +96,7 @@ type GeneratorHealth struct {
 
 // ClientError has the failed requests of one kind with one response code.
 type ClientError struct {
-	Op        driver.Op
+	Op        Op
 	Count     int64
 	Reason    i18n.Message // as the broker or the client gave it
 	Permanent bool         // a broker has rejected the requests for a reason that is not transient

@@ -6,15 +6,15 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 )
 
 // This file describes what a client library has done of its own accord. The driver supplies the
-// evidence (driver.Behavior), so the judge knows no library.
+// evidence (history.Behavior), so the judge knows no library.
 
 // behaviorsOf returns the behaviors that the clients have shown in a consumer group, or in all groups ("").
-func (r *review) behaviorsOf(group string) []driver.Behavior {
-	return slices.DeleteFunc(driver.SumBehaviors(r.Behaviors), func(b driver.Behavior) bool {
+func (r *review) behaviorsOf(group string) []history.Behavior {
+	return slices.DeleteFunc(slices.Clone(r.Behaviors), func(b history.Behavior) bool {
 		return b.Causes == 0 || !covers(group, b.Group)
 	})
 }
@@ -22,7 +22,7 @@ func (r *review) behaviorsOf(group string) []driver.Behavior {
 // behaviorNotes names the behaviors that have had an effect on the results, beginning with the longest wait.
 func (r *review) behaviorNotes() (notes []i18n.Message) {
 	behaviors := r.behaviorsOf("")
-	slices.SortStableFunc(behaviors, func(a, b driver.Behavior) int { return cmp.Compare(b.Wait, a.Wait) })
+	slices.SortStableFunc(behaviors, func(a, b history.Behavior) int { return cmp.Compare(b.Wait, a.Wait) })
 
 	for _, b := range behaviors {
 		duplicates, _ := r.Run.Ledger.Value(b.Group, results.KindDuplicated)

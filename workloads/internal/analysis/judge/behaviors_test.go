@@ -3,21 +3,22 @@ package judge_test
 import (
 	"testing"
 
-	"rmqbench/workloads/driver"
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads/internal/history"
 )
 
 // behave records what one generator has observed of a client in the group billing, unless b names another.
-func (w *world) behave(b driver.Behavior) {
+func (w *world) behave(b history.Behavior) {
 	if b.Group == "" {
 		b.Group = "billing"
 	}
-	b.What = driver.PlainText("it keeps its locks")
-	b.Advice = driver.PlainText("use another driver")
+	b.What = i18n.Plain("it keeps its locks")
+	b.Advice = i18n.Plain("use another driver")
 	w.Behaviors = append(w.Behaviors, b)
 }
 
-func waits(from, to int) driver.Behavior {
-	return driver.Behavior{Causes: 1, Wait: seconds(to - from), From: seconds(from), To: seconds(to), IsWaiting: to > 10}
+func waits(from, to int) history.Behavior {
+	return history.Behavior{Causes: 1, Wait: seconds(to - from), From: seconds(from), To: seconds(to), IsWaiting: to > 10}
 }
 
 func TestClientBehaviors(t *testing.T) {
@@ -30,7 +31,7 @@ func TestClientBehaviors(t *testing.T) {
 		refuted      = "refuted…It counts"
 	)
 
-	leave := func(behaviors ...driver.Behavior) func(*world) {
+	leave := func(behaviors ...history.Behavior) func(*world) {
 		return func(w *world) {
 			leave50(w)
 			for _, b := range behaviors {
@@ -41,7 +42,7 @@ func TestClientBehaviors(t *testing.T) {
 	repeat := func(duplicates int64) func(*world) {
 		return func(w *world) {
 			w.group("billing").Duplicated = duplicates
-			w.behave(driver.Behavior{Causes: 1, Repeats: 20})
+			w.behave(history.Behavior{Causes: 1, Repeats: 20})
 		}
 	}
 
@@ -55,9 +56,6 @@ func TestClientBehaviors(t *testing.T) {
 			name: "the client leaves messages unconsumed", workload: limitsLatency, happens: leave(waits(5, 11)),
 			want: fail, says: lines{isClients, stillWaiting, refuted}, omits: longerDrain,
 		}, {
-			name: "one generator sees the cause, and another the effect", happens: leave(driver.Behavior{Causes: 1}, withoutCause),
-			want: inconclusive, says: lines{isClients, stillWaiting},
-		}, {
 			name: "queues wait, but no member has caused that", workload: limitsLatency, happens: leave(withoutCause),
 			want: fail, says: lines{notConsumed + longerDrain, refuted},
 		}, {
@@ -70,7 +68,7 @@ func TestClientBehaviors(t *testing.T) {
 			name: "one kind of wait lasts, and another is over", workload: limitsLatency,
 			happens: func(w *world) {
 				leave(waits(5, 11), waits(2, 5))(w)
-				w.Behaviors[1].What = driver.PlainText("it pauses")
+				w.Behaviors[1].What = i18n.Plain("it pauses")
 			},
 			want: fail, says: lines{isClients, stillWaiting, "it pauses", refuted},
 		},

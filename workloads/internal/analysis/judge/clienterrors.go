@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
-	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/history"
 )
 
@@ -15,9 +14,9 @@ const persistentAfter = 2 * time.Second
 // Persists reports whether a request that consumers depend on keeps failing. Rebalancing is exempt: it normally
 // fails until the broker knows the group.
 func Persists(e *history.ClientError) bool {
-	exempt := []driver.Op{
-		driver.OpMembership, driver.OpReply, driver.OpEndTransaction,
-		driver.OpSend, driver.OpRetriedSend, driver.OpQueryLag, driver.OpDeadLetters,
+	exempt := []history.Op{
+		history.OpMembership, history.OpReply, history.OpEndTransaction,
+		history.OpSend, history.OpRetriedSend, history.OpQueryLag, history.OpDeadLetters,
 	}
 	return !slices.Contains(exempt, e.Op) && e.Last.Sub(e.Since) >= persistentAfter
 }
@@ -57,11 +56,11 @@ func (r *review) clientErrorNotes() (notes []i18n.Message) {
 		switch {
 		case clientErr.Last.Before(r.Run.Started):
 			// The errors had ended before the load began.
-		case mayExplainEnd, clientErr.Op == driver.OpRetriedSend:
+		case mayExplainEnd, clientErr.Op == history.OpRetriedSend:
 			notes = append(notes, DescribeErrors(&clientErr))
-		case isByFault, clientErr.Op == driver.OpMembership:
+		case isByFault, clientErr.Op == history.OpMembership:
 			// Such errors are to be expected.
-		case clientErr.Permanent, clientErr.Op == driver.OpSend:
+		case clientErr.Permanent, clientErr.Op == history.OpSend:
 			notes = append(notes, DescribeErrors(&clientErr))
 		}
 	}

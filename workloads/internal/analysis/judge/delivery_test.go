@@ -6,7 +6,6 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/workloads/driver"
 )
 
 const orderedKeys = "producers: {shop: {keys: uniform, ordered: true}}\nconsumers: {billing: {mode: orderly}}\n" +
@@ -42,7 +41,7 @@ func TestLoss(t *testing.T) {
 			name: "a request fails in the last moment, which does not explain the missing messages",
 			happens: func(w *world) {
 				leave50(w)
-				w.ClientErrors = failingRequests(driver.OpPull, 9, 10, false)
+				w.ClientErrors = failingRequests("pull", 9, 10, false)
 			},
 			want: inconclusive, says: lines{notConsumed + longerDrain, "failed client requests (pull)"},
 		}, {
@@ -65,7 +64,7 @@ func TestLoss(t *testing.T) {
 			happens: func(w *world) {
 				leave50(w)
 				w.fault(brokerA, 2, 4)
-				w.ClientErrors = failingRequests(driver.OpPull, 4, 10, true)
+				w.ClientErrors = failingRequests("pull", 4, 10, true)
 			},
 			want: inconclusive, says: lines{notConsumed + longerDrain, "failed client requests (pull)"},
 		}, {
@@ -192,7 +191,7 @@ func TestLoss(t *testing.T) {
 			name: "the consumers' requests keep failing",
 			happens: func(w *world) {
 				leave50(w)
-				w.ClientErrors = failingRequests(driver.OpPull, 3, 10, false)
+				w.ClientErrors = failingRequests("pull", 3, 10, false)
 			},
 			want: inconclusive,
 			says: lines{notConsumed + "remove the cause…(pull) keep failing", "failed client requests (pull)"},

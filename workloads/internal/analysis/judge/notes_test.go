@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"rmqbench/results"
-	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/history"
 )
 
@@ -81,33 +80,33 @@ func TestNotes(t *testing.T) {
 
 func TestNotesOnClientErrors(t *testing.T) {
 	const noted = "failed client requests"
-	failing := func(op driver.Op, from, to int, isPermanent bool) func(*world) {
+	failing := func(op history.Op, from, to int, isPermanent bool) func(*world) {
 		return func(w *world) { w.ClientErrors = failingRequests(op, from, to, isPermanent) }
 	}
 
 	tell(t, []story{
-		{name: "requests fail before the load", happens: failing(driver.OpPull, -5, -1, true), want: pass},
-		{name: "the client retries sends", happens: failing(driver.OpRetriedSend, 3, 4, false), want: pass, says: lines{noted}},
-		{name: "sends fail in the client", happens: failing(driver.OpSend, 3, 4, false), want: pass, says: lines{noted}},
+		{name: "requests fail before the load", happens: failing("pull", -5, -1, true), want: pass},
+		{name: "the client retries sends", happens: failing(history.OpRetriedSend, 3, 4, false), want: pass, says: lines{noted}},
+		{name: "sends fail in the client", happens: failing(history.OpSend, 3, 4, false), want: pass, says: lines{noted}},
 		{
 			name: "requests are rejected from the start, before a fault",
 			happens: func(w *world) {
 				killA(w, 5, 6)
-				failing(driver.OpCommit, 0, 4, true)(w)
+				failing("commit offset", 0, 4, true)(w)
 			},
 			want: pass, says: lines{noted},
 		}, {
 			name: "requests fail until the end, and a node has died",
 			happens: func(w *world) {
 				w.End.Down = []string{brokerA}
-				failing(driver.OpPull, 3, 10, false)(w)
+				failing("pull", 3, 10, false)(w)
 			},
 			want: fail, says: lines{brokerAIsDown, noted},
 		}, {
 			name: "requests have failed long before messages were left",
 			happens: func(w *world) {
 				leave50(w)
-				failing(driver.OpPull, 1, 4, false)(w)
+				failing("pull", 1, 4, false)(w)
 			},
 			want: inconclusive, says: lines{notConsumed + longerDrain},
 		},

@@ -6,7 +6,6 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/history"
 )
 
@@ -364,7 +363,7 @@ func TestDrills(t *testing.T) {
 }
 
 // failingRequests returns the errors of one kind of request, in the seconds from `from` to `to`.
-func failingRequests(op driver.Op, from, to int, isPermanent bool) []history.ClientError {
+func failingRequests(op history.Op, from, to int, isPermanent bool) []history.ClientError {
 	return []history.ClientError{{
 		Op: op, Count: 7, Reason: i18n.Plain("NO_PERMISSION"), Permanent: isPermanent, Since: at(from), Last: at(to),
 		Until: at(to + 1),
@@ -659,41 +658,41 @@ func TestServingAtTheEnd(t *testing.T) {
 			want: inconclusive, says: lines{brokerAUnseen, "100 of the 100 messages were not sent by rmqbench"},
 		}, {
 			name:    "the target rejects the consumers until the end",
-			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 3, 10, true) },
+			happens: func(w *world) { w.ClientErrors = failingRequests("pull", 3, 10, true) },
 			want:    fail, says: lines{targetIsDown, pullErrors},
 		}, {
 			name: "a broker is down, and so the consumers are rejected",
 			happens: func(w *world) {
 				w.End.Down = []string{brokerA}
-				w.ClientErrors = failingRequests(driver.OpPull, 3, 10, true)
+				w.ClientErrors = failingRequests("pull", 3, 10, true)
 			},
 			want: fail, says: lines{brokerAIsDown, pullErrors},
 		}, {
 			name:    "the target rejects the consumers for a while",
-			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 3, 6, true) },
+			happens: func(w *world) { w.ClientErrors = failingRequests("pull", 3, 6, true) },
 			want:    pass, says: lines{pullErrors},
 		}, {
 			name:    "the target rejects the consumers in the last moment",
-			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 9, 10, true) },
+			happens: func(w *world) { w.ClientErrors = failingRequests("pull", 9, 10, true) },
 			want:    pass, says: lines{pullErrors},
 		}, {
 			name: "a restarted broker does not know the group yet",
 			happens: func(w *world) {
 				killA(w, 3, 5)
-				w.ClientErrors = failingRequests(driver.OpPull, 5, 10, true)
+				w.ClientErrors = failingRequests("pull", 5, 10, true)
 			},
 			want: pass,
 		}, {
 			name:    "acknowledgements come too late",
-			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpAck, 3, 10, true) },
+			happens: func(w *world) { w.ClientErrors = failingRequests(history.OpAck, 3, 10, true) },
 			want:    pass, says: lines{"failed client requests (ack"},
 		}, {
 			name:    "pulls time out now and then",
-			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 3, 10, false) },
+			happens: func(w *world) { w.ClientErrors = failingRequests("pull", 3, 10, false) },
 			want:    pass,
 		}, {
 			name:    "rebalancing fails until the end",
-			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpMembership, 3, 10, true) },
+			happens: func(w *world) { w.ClientErrors = failingRequests(history.OpMembership, 3, 10, true) },
 			want:    pass,
 		},
 	})

@@ -8,7 +8,6 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/history"
 )
 
@@ -217,7 +216,7 @@ func (r *review) neverRecovered(clients, broker string) bool {
 // broker rejects acknowledgements that come after the invisible time.
 func (r *review) targetRejectsConsumers() bool {
 	isRejection := func(e history.ClientError) bool {
-		return e.Permanent && e.Op != driver.OpAck && Persists(&e) && r.lastsUntilEnd(&e)
+		return e.Permanent && e.Op != history.OpAck && Persists(&e) && r.lastsUntilEnd(&e)
 	}
 	return slices.ContainsFunc(r.ClientErrors, isRejection) && !r.hadFaults()
 }

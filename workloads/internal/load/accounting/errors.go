@@ -14,7 +14,7 @@ import (
 func ClientErrors(all *recorder.Errors, p driver.Explainer) (kinds []history.ClientError) {
 	for _, group := range recorder.GroupErrors(all.Totals(), recorder.ByRequest) {
 		kind := history.ClientError{
-			Op:     group.Op,
+			Op:     history.Op(group.Op),
 			Count:  group.Count,
 			Since:  group.Since,
 			Last:   group.Last,

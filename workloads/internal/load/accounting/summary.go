@@ -69,6 +69,7 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *history.Evidence)
 		run.Generators = append(run.Generators, results.GeneratorShare{Index: i, Host: host})
 	}
 
+	var behaviors []driver.Behavior
 	for i, g := range a.generators {
 		if fault := g.fault; !fault.IsZero() {
 			if len(a.cfg.Hosts) > 0 {
@@ -81,7 +82,7 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *history.Evidence)
 			continue
 		}
 		addUsage(&run.Generator, &g.final.Usage)
-		evidence.Behaviors = append(evidence.Behaviors, g.final.Behaviors...)
+		behaviors = append(behaviors, g.final.Behaviors...)
 
 		health := history.GeneratorHealth{
 			Index:        i,
@@ -95,6 +96,7 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *history.Evidence)
 		}
 		evidence.Generators = append(evidence.Generators, health)
 	}
+	evidence.Behaviors = sumBehaviors(behaviors)
 }
 
 // addUsage adds the resources that one generator has used to those of all generators.
@@ -413,4 +415,12 @@ func (a *Aggregator) partsOfPhase(phase int) (parts []phasePart) {
 	}
 
 	return parts
+}
+
+// sumBehaviors adds up the behaviors of all generators, because one may see a cause, and another its effect.
+func sumBehaviors(all []driver.Behavior) (sums []history.Behavior) {
+	for _, sum := range driver.SumBehaviors(all) {
+		sums = append(sums, history.Behavior(sum))
+	}
+	return sums
 }
