@@ -28,7 +28,7 @@ func TestRunCleansUpAfterPanic(t *testing.T) {
 		"round": func(co *coordinator) {
 			co.collector.View(func(a *accounting.Aggregator) { a.Ledger = nil })
 		},
-		"disk":    func(co *coordinator) { co.collector.Out.Disk.Add(func() { panic("planted") }) },
+		"disk":    func(co *coordinator) { co.out.Disk.Add(func() { panic("planted") }) },
 		"display": func(*coordinator) { panic("planted") },
 	} {
 		synctest.Test(t, func(t *testing.T) {

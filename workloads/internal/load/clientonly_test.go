@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/observe"
 	"rmqbench/workloads/internal/payload"
 )
 
@@ -35,7 +36,7 @@ func clientOnlyCoordinator(t *testing.T, workload string, groups *scriptedGroups
 	cfg := configOf(newTarget(), parsePlan(t, workload+"\nphases: {a: {duration: 1s, arrivals: 5/s}}"))
 	cfg.ClientOnly = true
 	co := idleCoordinator(t, cfg)
-	co.sharing.Client = groups
+	co.sharing = observe.NewSharingMonitor(groups, co.layout, co.groups, co.collector, co.end, nil)
 	must(t, co.prepareGenerators(t.Context()))
 	return co
 }

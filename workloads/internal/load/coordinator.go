@@ -50,7 +50,10 @@ type coordinator struct {
 	end          *collect.Ending
 	generators   collect.Fleet
 	collector    *collect.Collector
+	out          *collect.Output
 	samplers     *observe.Samplers
+	lag          *observe.LagPoller
+	nodeStates   *observe.NodeWatcher // may be nil
 	groups       drive.ConsumerGroups
 	provisioner  *provision.Provisioner
 	sharing      *observe.SharingMonitor
@@ -75,7 +78,7 @@ type coordinator struct {
 // run makes the measurement. Its stages are in setup.go, in this file, and in evidence.go.
 func (co *coordinator) run(ctx context.Context) (m *analysis.Measurement, err error) {
 	defer func() {
-		display := co.collector.Out.Display
+		display := co.out.Display
 		display.Flush()
 		if panicked := display.Err(); panicked != nil {
 			m, err = nil, errors.Join(err, panicked)
@@ -96,12 +99,12 @@ func (co *coordinator) run(ctx context.Context) (m *analysis.Measurement, err er
 
 	if err := setup.RunSteps(ctx, co.setUpUnlessStopped, co.startLoad); err != nil {
 		co.abandonStart(err)
-		return nil, cmp.Or(co.collector.Bugs.Err(), err)
+		return nil, cmp.Or(co.collector.Err(), err)
 	}
 
 	co.runLoad(ctx)
 	co.collector.StopOnPanic(func() { m = co.gatherEvidence(ctx) })
-	if err := cmp.Or(co.collector.Bugs.Err(), co.collector.Out.Disk.Err()); err != nil {
+	if err := cmp.Or(co.collector.Err(), co.out.Disk.Err()); err != nil {
 		return nil, err
 	}
 	return m, nil
@@ -113,7 +116,7 @@ func (co *coordinator) showClientErrors() (stop func()) {
 		return func() {}
 	}
 
-	show := func(m i18n.Message) { co.collector.Out.Show(func() { co.cfg.ShowErrors(m) }) }
+	show := func(m i18n.Message) { co.out.Show(func() { co.cfg.ShowErrors(m) }) }
 	return collect.StartErrorFeed(&co.collector.Errors, co.protocol, show)
 }
 
@@ -261,7 +264,7 @@ func (co *coordinator) awaitStop(ctx context.Context) {
 			if ok {
 				co.abortOnNodeExit(exit)
 			}
-		case declined := <-co.collector.Declined:
+		case declined := <-co.collector.Declined():
 			co.end.Abort(co.groups.DescribeDeclined(declined))
 		case <-co.clock.Stopped():
 		}

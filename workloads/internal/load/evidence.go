@@ -66,7 +66,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *analysis.Measurement
 	m.Receiving = co.afterDrain.WasReceiving
 	m.Answering = co.afterDrain.WasAnswering || work.Results > co.afterDrain.Results // the last reports come after the drain
 	m.LongestDelay = co.layout.LongestDelay()
-	m.TargetNotes = co.faults.Notes
+	m.TargetNotes = co.faults.Notes()
 	m.Notes = append(co.sharing.DescribeBlindSpots(), setup.DescribeSparseRanges(co.layout, outages)...)
 
 	m.CannotRead = !co.topics.CanRead() || readback.IsDenied(readErr)
@@ -90,7 +90,7 @@ func (co *coordinator) inspectGroups() []history.GroupEvidence {
 
 	end := co.clock.StoppedAt()
 	for i, unread := range co.deadLetters.ReadQueues() {
-		all[i] = history.GroupEvidence{Shared: co.groups[i].Sharing.Shared.Load(), DeadLettersUnread: unread}
+		all[i] = history.GroupEvidence{Shared: co.sharing.IsShared(i), DeadLettersUnread: unread}
 		co.collector.View(func(a *accounting.Aggregator) {
 			if a.ConsumingSince(i, end) > end {
 				a.Ledger.MarkAway(i)
@@ -104,8 +104,8 @@ func (co *coordinator) inspectGroups() []history.GroupEvidence {
 // inspectBrokers returns the state of the target after the load. unreachable is as in history.EndState.
 func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) history.EndState {
 	state := history.EndState{
-		Down:        co.faults.Down,
-		LeftDown:    co.faults.LeftDown,
+		Down:        co.faults.Down(),
+		LeftDown:    co.faults.LeftDown(),
 		Unrouted:    co.route.AbsentBrokers(),
 		Unreachable: unreachable,
 	}
@@ -113,10 +113,10 @@ func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) his
 		state.Down = append(state.Down, co.nodeDeath.Target)
 	}
 
-	if nodes := co.samplers.NodeStates; nodes != nil && !co.end.IsAborted() {
+	if co.nodeStates != nil && !co.end.IsAborted() {
 		pollCtx, cancel := context.WithTimeout(ctx, collect.QueryTimeout)
 		defer cancel()
-		nodes.Poll(pollCtx)
+		co.nodeStates.Poll(pollCtx)
 	}
 
 	// In a topic that the run has not created, others would consume the messages of a probe.

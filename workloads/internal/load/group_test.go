@@ -135,7 +135,7 @@ func TestSlowMembersComeBack(t *testing.T) {
 		err := g.StartInitialMembers(context.Background())
 		for range 3 {
 			slow := 0
-			for _, m := range g.Members {
+			for _, m := range g.Members() {
 				if m.Slowdown > 1 {
 					slow++
 				}

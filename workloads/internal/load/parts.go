@@ -17,7 +17,6 @@ import (
 	"rmqbench/workloads/internal/load/readback"
 	"rmqbench/workloads/internal/load/setup"
 	"rmqbench/workloads/internal/load/verify"
-	"rmqbench/workloads/internal/resources"
 )
 
 // This file builds the parts of a coordinator, and gives each what it depends on. newCoordinator builds the parts that serve
@@ -35,29 +34,28 @@ func newCoordinator(cfg Config, l *layout.Layout, generators collect.Fleet) *coo
 		admin:      admin,
 		protocol:   protocolOf(cfg.Driver),
 		generators: generators,
-		end:        &collect.Ending{Clock: clk},
+		end:        collect.NewEnding(clk),
 		live:       new(collect.LiveLog),
 		setupBegan: clk.Now(),
 	}
 
-	co.samplers = &observe.Samplers{
-		Lag:    observe.NewLagPoller(admin.lag, l),
-		Slaves: observe.NewReplicaPoller(admin.replication, clk, observe.ReplicaInterval(cfg.Plan, cfg.HasOtherUsers)),
-		Nodes:  cfg.Nodes,
-		Target: cfg.Sampler,
-	}
-	out := collect.NewOutput(cfg.Reporting, clk, co.end)
-	co.collector = collect.NewCollector(generators, clk, cfg.Log, co.end, co.samplers, co.live, out)
+	co.lag = observe.NewLagPoller(admin.lag, l)
+	slaves := observe.NewReplicaPoller(admin.replication, clk, observe.ReplicaInterval(cfg.Plan, cfg.HasOtherUsers))
+	co.samplers = observe.NewSamplers(co.lag, slaves, cfg.Nodes, cfg.Sampler)
+	co.out = collect.NewOutput(cfg.Reporting, clk, co.end)
+	co.collector = collect.NewCollector(generators, clk, cfg.Log, co.end, co.samplers, co.live, co.out)
 	for i := range cfg.Plan.Consumers {
-		co.groups = append(co.groups, co.newConsumerGroup(i))
+		group := drive.NewConsumerGroup(i, l, clk, cfg.Log, admin.positions, admin.rewinder, co.protocol, generators, co.collector)
+		co.groups = append(co.groups, group)
 	}
-	co.samplers.Groups = co.groups
 
 	co.provisioner = provision.New(admin.provisioner, co.protocol, l, cfg.Log)
 	co.events = collect.NewEventLog(clk, co.live, co.collector.RecordEvent)
 	if cfg.NodeStates != nil {
-		co.samplers.NodeStates = co.newNodeWatcher()
+		co.nodeStates = observe.NewNodeWatcher(cfg.NodeStates, cfg.Plan.Drill, clk, co.collector, co.events, co.live)
 	}
+	co.samplers.Attach(co.groups, co.nodeStates)
+
 	co.deadLetters = observe.NewDeadLetterPoller(admin.deadLetters, l, clk, co.collector)
 	co.topics = readback.New(readback.Config{
 		Layout:    l,
@@ -68,22 +66,12 @@ func newCoordinator(cfg Config, l *layout.Layout, generators collect.Fleet) *coo
 		Routes:    admin.routes,
 	})
 
-	co.sharing = &observe.SharingMonitor{Client: admin.groups, Layout: l, Groups: co.groups, Collector: co.collector, End: co.end}
-	for _, id := range cfg.EarlierRuns {
-		co.sharing.EarlierRuns = append(co.sharing.EarlierRuns, layout.Hash(id))
-	}
-
+	co.sharing = observe.NewSharingMonitor(admin.groups, l, co.groups, co.collector, co.end, hashRunIDs(cfg.EarlierRuns))
 	if cfg.Plan.ConsumesOnly() && admin.positions != nil {
 		co.backlogs = &observe.BacklogReader{Layout: l, Clock: clk, Groups: co.groups, Collector: co.collector}
 	}
 
-	co.offsets = &observe.OffsetWatcher{
-		Reader:         admin.watcher,
-		Layout:         l,
-		Clock:          clk,
-		Collector:      co.collector,
-		StartsCaughtUp: cfg.StartCaughtUp,
-	}
+	co.offsets = observe.NewOffsetWatcher(admin.watcher, l, clk, co.collector, co.end, cfg.StartCaughtUp)
 	co.faultMonitor = drive.NewFaultMonitor(admin.prober, l, clk, cfg.Nodes, generators, co.live)
 	co.replicas = &drive.ReplicaWaiter{
 		Injector: cfg.Faults,
@@ -96,23 +84,11 @@ func newCoordinator(cfg Config, l *layout.Layout, generators collect.Fleet) *coo
 	return co
 }
 
-func (co *coordinator) newConsumerGroup(index int) *drive.ConsumerGroup {
-	spec := &co.plan.Consumers[index]
-	return &drive.ConsumerGroup{
-		Layout:     co.layout,
-		Clock:      co.clock,
-		Log:        co.log,
-		Positions:  co.admin.positions,
-		Rewinder:   co.admin.rewinder,
-		Protocol:   co.protocol,
-		Generators: co.generators,
-		Collector:  co.collector,
-		Index:      index,
-		Spec:       spec,
-		Topics:     co.layout.Topics[spec.Topic],
-		Changing:   collect.NewLock(),
-		Resource:   co.layout.Resources.Find(resources.ConsumerGroup, spec.Name),
+func hashRunIDs(ids []string) (hashes []uint64) {
+	for _, id := range ids {
+		hashes = append(hashes, layout.Hash(id))
 	}
+	return hashes
 }
 
 func (co *coordinator) newPreflight() *setup.Preflight {
@@ -131,7 +107,6 @@ func (co *coordinator) newPreflight() *setup.Preflight {
 
 // newAccounting must be called after the clocks have been compared.
 func (co *coordinator) newAccounting() *accounting.Aggregator {
-	groups := co.groups
 	cfg := accounting.Config{
 		Layout:           co.layout,
 		Timeline:         co.clock.Timeline,
@@ -140,7 +115,7 @@ func (co *coordinator) newAccounting() *accounting.Aggregator {
 		ClockUncertainty: co.generators.ClockUncertainty(),
 		Unknown:          setup.UnknownTiming(co.layout, co.cfg.HasOwnClock && !co.targetClock.Known),
 		OmitLogs:         co.cfg.Out == nil && co.cfg.Progress == nil,
-		IsShared:         func(group int) bool { return groups[group].Sharing.Shared.Load() },
+		IsShared:         co.sharing.IsShared,
 	}
 	cfg.Unknown.Backlog = co.plan.ConsumesOnly() && co.backlogs == nil
 
@@ -178,20 +153,9 @@ func (co *coordinator) describeSetup(subscribers []history.Subscriber) *history.
 	return setup
 }
 
-func (co *coordinator) newNodeWatcher() *observe.NodeWatcher {
-	return &observe.NodeWatcher{
-		Query:     co.cfg.NodeStates,
-		IsDrill:   co.plan.Drill,
-		Clock:     co.clock,
-		Collector: co.collector,
-		Events:    co.events,
-		Live:      co.live,
-	}
-}
-
 // newScheduler returns the scheduler with the runners of its events. clientsClosed is as in RewindRunner.
 func (co *coordinator) newScheduler(clientsClosed <-chan struct{}) *drive.Scheduler {
-	lagPeaks := &observe.LagPeakSampler{Poller: co.samplers.Lag, Clock: co.clock, Background: &co.events.Running}
+	lagPeaks := &observe.LagPeakSampler{Poller: co.lag, Clock: co.clock, Events: co.events}
 	return &drive.Scheduler{
 		Clock:      co.clock,
 		EndLoad:    co.cfg.EndLoad,
@@ -227,36 +191,20 @@ func (co *coordinator) newScheduler(clientsClosed <-chan struct{}) *drive.Schedu
 }
 
 func (co *coordinator) newSteering() *drive.Steering {
-	return &drive.Steering{Plan: co.plan, Clock: co.clock, Generators: co.generators, Collector: co.collector}
+	return &drive.Steering{Plan: co.plan, Clock: co.clock, Generators: co.generators, Collector: co.collector, End: co.end}
 }
 
 // newRouteWatcher returns a watcher of the first producer's topic.
 func (co *coordinator) newRouteWatcher() *observe.RouteWatcher {
-	return &observe.RouteWatcher{
-		Reader:    co.admin.routes,
-		Topic:     co.layout.Topics[co.plan.Producers[0].Topic].Names[0],
-		Nodes:     co.cfg.Nodes,
-		Clock:     co.clock,
-		Log:       co.log,
-		Collector: co.collector,
-		Events:    co.events,
-		Live:      co.live,
-		State:     &co.route,
-	}
+	topic := co.layout.Topics[co.plan.Producers[0].Topic].Names[0]
+	return observe.NewRouteWatcher(
+		co.admin.routes, topic, co.cfg.Nodes, co.clock, co.log, co.collector, co.events, co.live, &co.route)
 }
 
 func (co *coordinator) newDrain() *verify.Drain {
-	return &verify.Drain{
-		Layout:       co.layout,
-		Clock:        co.clock,
-		Collector:    co.collector,
-		Events:       co.events,
-		DeadLetters:  co.deadLetters,
-		Offsets:      co.offsets,
-		LossCheck:    co.newLossCheck(),
-		ReadsBacklog: co.backlogs != nil,
-		CanReadBack:  co.topics.CanRead(),
-	}
+	readsBacklog := co.backlogs != nil
+	return verify.NewDrain(
+		co.layout, co.clock, co.collector, co.events, co.deadLetters, co.offsets, co.newLossCheck(), readsBacklog)
 }
 
 func (co *coordinator) newLossCheck() *verify.LossCheck {
@@ -278,7 +226,7 @@ func (co *coordinator) newLossCheck() *verify.LossCheck {
 func (co *coordinator) newFinalLagCheck() *verify.FinalLagCheck {
 	return &verify.FinalLagCheck{
 		Reader:    co.admin.lag,
-		Poller:    co.samplers.Lag,
+		Poller:    co.lag,
 		Layout:    co.layout,
 		Clock:     co.clock,
 		Log:       co.log,

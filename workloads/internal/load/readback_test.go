@@ -48,7 +48,7 @@ func TestAbortSkipsReadBack(t *testing.T) {
 	co.collector.Ledger = ledger.New(co.layout.LedgerConfig())
 	co.faults.AddFault(results.Fault{Action: "kill"}, nil)
 	co.newLossCheck().Run(t.Context(), nil)
-	if co.faults.Watched[0].MissingCount.IsKnown() {
+	if co.faults.Watched()[0].MissingCount.IsKnown() {
 		t.Error("no message is missing, although nobody has looked")
 	}
 }
@@ -88,7 +88,7 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
 			t.Errorf("queue from %d: %+v", minOffset, got)
 		}
-		if f := &co.faults.Watched[0]; f.MissingCount != want || len(co.faults.Notes) != int(c.missing) {
+		if f := &co.faults.Watched()[0]; f.MissingCount != want || len(co.faults.Notes()) != int(c.missing) {
 			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
 		}
 	}
@@ -134,7 +134,7 @@ func TestReadBackOfTransactions(t *testing.T) {
 		co.faults.AddFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
 		must(t, co.newLossCheck().Run(t.Context(), nil))
 
-		missing := co.faults.Watched[0].MissingCount
+		missing := co.faults.Watched()[0].MissingCount
 		if visible := l.Finish([]bool{true}).Visible; missing != c.missing || visible != c.visible {
 			t.Errorf("%s: %v missing and %d visible, want %v and %d", name, missing, visible, c.missing, c.visible)
 		}

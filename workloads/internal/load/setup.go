@@ -72,7 +72,7 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 	exits := co.cfg.Exits
 
 	// A message that was declined in the last step must still keep the load from starting.
-	for !clock.IsClosed(over) || len(co.collector.Declined) > 0 {
+	for !clock.IsClosed(over) || len(co.collector.Declined()) > 0 {
 		select {
 		case exit, ok := <-exits:
 			if ok {
@@ -80,7 +80,7 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 					exit.Node.Name, collect.ExitCause(exit), exit.Node.Log)
 			}
 			exits = nil
-		case declined := <-co.collector.Declined:
+		case declined := <-co.collector.Declined():
 			return i18n.Errorf("%w: %s", resources.ErrInUse, co.groups.DescribeDeclined(declined))
 		case <-time.After(drive.SetupPollInterval):
 			for _, clientErr := range accounting.ClientErrors(&co.collector.Errors, co.protocol) {
@@ -171,7 +171,7 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 		SetupBegan:  co.setupBegan,
 		TimerSkew:   co.targetClock.Skew,
 		Groups:      co.sharing.GroupStates(),
-		EarlierRuns: co.sharing.EarlierRuns,
+		EarlierRuns: hashRunIDs(co.cfg.EarlierRuns),
 	}
 	if _, hasProcess := co.cfg.Driver.(driver.Subprocess); hasProcess {
 		co.collector.ShowNotice(i18n.Sprintf("Preparing the JVM of the clients …"))

@@ -71,18 +71,18 @@ type Collector struct {
 	generators Fleet
 	clock      *clock.Run
 	log        *slog.Logger
-	End        *Ending
+	end        *Ending
 	sampler    Sampler
 	live       *LiveLog
-	Out        *Output
+	out        *Output
 
 	Errors   recorder.Errors            // of all clients, and of the coordinator's own requests
-	Declined chan *observation.Declined // the first message that a guarded group declined
+	declined chan *observation.Declined // the first message that a guarded group declined
 	Ledger   *ledger.Ledger             // the accounting's ledger; safe for concurrent use
 
 	quit    chan struct{}
 	running sync.WaitGroup
-	Bugs    bug.Recorder // see View
+	bugs    bug.Recorder // see View
 
 	mu                       Lock // held during a round; guards the fields below
 	accounting               *accounting.Aggregator
@@ -102,11 +102,11 @@ func NewCollector(
 		generators: generators,
 		clock:      clk,
 		log:        log,
-		End:        end,
+		end:        end,
 		sampler:    s,
 		live:       live,
-		Out:        out,
-		Declined:   make(chan *observation.Declined, 1),
+		out:        out,
+		declined:   make(chan *observation.Declined, 1),
 		quit:       make(chan struct{}),
 		mu:         NewLock(),
 	}
@@ -142,7 +142,7 @@ func (c *Collector) StartIntervals(length time.Duration) {
 func (c *Collector) Close() {
 	close(c.quit)
 	c.running.Wait()
-	c.Out.Disk.Flush()
+	c.out.Disk.Flush()
 }
 
 // View calls f between two rounds. It is the way to the accounting and the judge during the load.
@@ -160,14 +160,20 @@ func (c *Collector) View(f func(*accounting.Aggregator)) {
 
 // StopOnPanic calls f. If that panics, it records the bug and stops the run.
 func (c *Collector) StopOnPanic(f func()) {
-	c.Bugs.Catch(f)
+	c.bugs.Catch(f)
 	if c.HasPanicked() {
-		c.End.Fail(i18n.MessageOf(bug.Err))
+		c.end.Fail(i18n.MessageOf(bug.Err))
 	}
 }
 
+// Declined receives the first message that a guarded group has declined.
+func (c *Collector) Declined() <-chan *observation.Declined { return c.declined }
+
+// Err returns the panic that StopOnPanic has caught, or nil.
+func (c *Collector) Err() error { return c.bugs.Err() }
+
 // HasPanicked reports whether the accounting or the analysis has panicked; see View.
-func (c *Collector) HasPanicked() bool { return c.Bugs.Err() != nil }
+func (c *Collector) HasPanicked() bool { return c.bugs.Err() != nil }
 
 // RecordAfterRound runs a round and then calls f, so that an event is recorded after all observations that preceded the event.
 func (c *Collector) RecordAfterRound(f func(*accounting.Aggregator)) {
@@ -192,7 +198,7 @@ func (c *Collector) runRound(request observation.Request) time.Duration {
 		reports, isStale := c.generators.fetchReports(request, died)
 		c.passOnDeclined(reports)
 		if err := c.accounting.Add(request.At, reports); err != nil {
-			c.End.Fail(i18n.MessageOf(err))
+			c.end.Fail(i18n.MessageOf(err))
 		}
 		c.abandonFailedGenerators(reports, request.At)
 		c.History.recordSpans(c.accounting.TakeSpans())
@@ -206,8 +212,8 @@ func (c *Collector) runRound(request observation.Request) time.Duration {
 // passOnDeclined tells the coordinator of a declined message. It never blocks, because only a round sends to the channel.
 func (c *Collector) passOnDeclined(reports []*observation.Report) {
 	for _, r := range reports {
-		if r != nil && r.Declined != nil && len(c.Declined) == 0 {
-			c.Declined <- r.Declined
+		if r != nil && r.Declined != nil && len(c.declined) == 0 {
+			c.declined <- r.Declined
 		}
 	}
 }
@@ -218,7 +224,7 @@ func (c *Collector) abandonGenerator(g *Link, at time.Duration, err error) {
 	g.Conn.Close()
 	c.accounting.Abandon(g.index)
 	if !g.final {
-		c.End.Fail(i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept, "+
+		c.end.Fail(i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept, "+
 			"except for what it had not reported yet",
 			g.index, g.Host, i18n.Tenths(at), err))
 	}
@@ -234,7 +240,7 @@ func (c *Collector) abandonFailedGenerators(reports []*observation.Report, at ti
 		g := c.generators[i]
 		g.dead = true
 		c.accounting.Abandon(g.index)
-		c.End.Fail(i18n.Coded("generator.clientsFailed", "the run was stopped after %s, and the results up to then are kept: %v",
+		c.end.Fail(i18n.Coded("generator.clientsFailed", "the run was stopped after %s, and the results up to then are kept: %v",
 			i18n.Tenths(at), g.AnnotateError(r.Failure.Err())))
 	}
 }
@@ -259,7 +265,7 @@ func (c *Collector) checkReportLag() {
 		return
 	}
 	if at := c.clock.Elapsed(); at > maxReportLag {
-		c.End.Abort(i18n.Coded("reports.behind", "the run was stopped after %s because the coordinator was more than %s behind its "+
+		c.end.Abort(i18n.Coded("reports.behind", "the run was stopped after %s because the coordinator was more than %s behind its "+
 			"generators; lower the rate, or give the coordinator more CPU or a faster network", i18n.Tenths(at), maxReportLag))
 	}
 }
@@ -350,11 +356,11 @@ func (c *Collector) runIntervals(length time.Duration) {
 			return
 		}
 
-		if isLast && !c.End.IsAborted() { // an interrupted run must end at once
+		if isLast && !c.end.IsAborted() { // an interrupted run must end at once
 			c.sampler.Finish()
 		}
 		c.sampler.AddNodeSamples(&snapshot.Point)
-		c.Out.addInterval(snapshot, entries, ended.From, ended.To, c.Ledger)
+		c.out.addInterval(snapshot, entries, ended.From, ended.To, c.Ledger)
 		if isLast {
 			return
 		}
@@ -388,7 +394,7 @@ func (c *Collector) endInterval(isLast bool) (results.Snapshot, history.Interval
 			c.checkLag(group, ownLags[group])
 		}
 		if abort := c.History.Judge.Abort(c.accounting.OpenWindow); !abort.Reason.IsZero() {
-			c.End.Stop(abort)
+			c.end.Stop(abort)
 		}
 	}
 
@@ -413,7 +419,7 @@ func (c *Collector) checkLag(group string, messages int64) {
 	now := c.clock.Elapsed()
 	reading := judge.LagReading{Group: group, Phase: c.clock.Phases[c.clock.PhaseAt(now)].Name, At: now, Lag: messages}
 	if abort := c.History.Judge.AbortOnLag(reading); !abort.Reason.IsZero() {
-		c.End.Stop(abort)
+		c.end.Stop(abort)
 	}
 }
 
@@ -425,7 +431,7 @@ func (c *Collector) IsLoading() bool {
 // checkMatches stops a load whose results could never be matched. The caller holds c.mu.
 func (c *Collector) checkMatches(now time.Duration) {
 	if reason := c.History.Judge.CheckMatches(now, c.accounting.Matches); !reason.IsZero() {
-		c.End.Abort(reason)
+		c.end.Abort(reason)
 	}
 }
 
@@ -444,7 +450,7 @@ func (c *Collector) updateInterim() {
 
 	interim, err := c.Ledger.Interim()
 	if err != nil {
-		c.End.Abort(i18n.MessageOf(err))
+		c.end.Abort(i18n.MessageOf(err))
 	}
 
 	c.History.Judge.AddLedger(interim)
@@ -505,12 +511,12 @@ func (c *Collector) RecordFailedRequest(op driver.Op, err error) {
 
 // Finish writes what remains after Close, and completes run; see accounting.Aggregator.Finish.
 func (c *Collector) Finish(plan *workloads.Plan, run *results.Run, consumedAll []bool) *analysis.Measurement {
-	c.Out.saveLedger(c.Ledger) // if the summary panics, the report has only this file
-	evidence := c.accounting.Finish(run, consumedAll, c.End.IsAborted())
+	c.out.saveLedger(c.Ledger) // if the summary panics, the report has only this file
+	evidence := c.accounting.Finish(run, consumedAll, c.end.IsAborted())
 	c.sampler.Summarize(run)
 
 	// An error during the load has stopped the run, and is its cause already.
-	if err := c.Out.finish(c.accounting, c.History.takeUnsaved()); err != nil && c.End.Cause().Reason.Code != "results.writeFailed" {
+	if err := c.out.finish(c.accounting, c.History.takeUnsaved()); err != nil && c.end.Cause().Reason.Code != "results.writeFailed" {
 		failure := i18n.Coded("results.writeFailedAtEnd", "the final results could not be written (%v)", err)
 		evidence.Failures = append(evidence.Failures, failure.Advise("advice.space", "free disk space or choose another --out"))
 	}
@@ -530,4 +536,4 @@ func (c *Collector) IsInjecting(node string) (has bool) {
 }
 
 // ShowNotice passes a remark to Reporting.Notice, without waiting for it.
-func (c *Collector) ShowNotice(m i18n.Message) { c.Out.Show(func() { c.Out.notice(m) }) }
+func (c *Collector) ShowNotice(m i18n.Message) { c.out.Show(func() { c.out.notice(m) }) }

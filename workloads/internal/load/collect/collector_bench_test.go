@@ -126,7 +126,7 @@ func newSimulation(b *testing.B, rate int) *simulation {
 	s.layout = l
 	s.clock = clock.NewRun(s.time, plan)
 	s.generators = RemoteFleet(conns)
-	end := &Ending{Clock: s.clock}
+	end := NewEnding(s.clock)
 	out := NewOutput(Reporting{Out: writer}, s.clock, end)
 	s.collector = NewCollector(s.generators, s.clock, slog.Default(), end, noTarget{}, new(LiveLog), out)
 
@@ -209,7 +209,7 @@ func (s *simulation) round(b *testing.B, endsInterval bool) time.Duration {
 
 	if endsInterval {
 		snapshot, ended := c.endInterval(false)
-		c.Out.writeInterval(snapshot, ended.From, ended.To, c.Ledger)
+		c.out.writeInterval(snapshot, ended.From, ended.To, c.Ledger)
 	} else {
 		c.RecordAfterRound(func(*accounting.Aggregator) {})
 	}

@@ -14,18 +14,23 @@ import (
 
 // Ending stops a run, and records why. It is safe for concurrent use.
 type Ending struct {
-	Clock *clock.Run
+	clock *clock.Run
 	mu    sync.Mutex
 	why   history.Abort
+}
+
+// NewEnding returns the ending of a run that is still going on.
+func NewEnding(clk *clock.Run) *Ending {
+	return &Ending{clock: clk}
 }
 
 // Stop ends the load. why is zero if the run is complete. Only the first call has an effect.
 func (e *Ending) Stop(why history.Abort) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if !e.Clock.IsStopped() {
+	if !e.clock.IsStopped() {
 		e.why = why
-		e.Clock.Stop()
+		e.clock.Stop()
 	}
 }
 
@@ -37,7 +42,7 @@ func (e *Ending) Abort(why i18n.Message) { e.Stop(history.Abort{Reason: why}) }
 func (e *Ending) Fail(why i18n.Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.Clock.Stop()
+	e.clock.Stop()
 	if e.why.Reason.IsZero() {
 		e.why.Reason = why
 	}

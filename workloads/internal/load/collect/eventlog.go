@@ -18,8 +18,8 @@ type EventLog struct {
 	live   *LiveLog
 	record func(history.Event)
 
-	Running sync.WaitGroup // the events, and what they have left to do in the background
-	Done    atomic.Bool    // all events of the plan are over
+	running sync.WaitGroup // the events, and what they have left to do in the background
+	done    atomic.Bool    // all events of the plan are over
 
 	mu     sync.Mutex
 	events []results.Event // in the order of time
@@ -30,9 +30,21 @@ func NewEventLog(clk *clock.Run, live *LiveLog, record func(history.Event)) *Eve
 	return &EventLog{clock: clk, live: live, record: record}
 }
 
+// Go runs a part of an event in the background. Finish waits for it.
+func (l *EventLog) Go(f func()) { l.running.Go(f) }
+
+// Finish waits for all events. It must be called after the last event of the plan has been started, or left to Go.
+func (l *EventLog) Finish() {
+	l.running.Wait()
+	l.done.Store(true)
+}
+
+// IsFinished reports whether all events of the plan are over.
+func (l *EventLog) IsFinished() bool { return l.done.Load() }
+
 // StartEvent runs do in the background and records its result.
 func (l *EventLog) StartEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
-	l.Running.Go(func() { l.RunEvent(at, ev, do) })
+	l.running.Go(func() { l.RunEvent(at, ev, do) })
 }
 
 // RunEvent runs do and records its result.

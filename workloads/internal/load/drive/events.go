@@ -40,11 +40,10 @@ func (s *Scheduler) Run(ctx context.Context) {
 
 	// Faults are started early, so they have a sequence of their own.
 	isFault := func(ev *workloads.Event) bool { return ev.Fault != nil }
-	s.Events.Running.Go(func() { s.runSequence(ctx, faultLead, isFault) })
+	s.Events.Go(func() { s.runSequence(ctx, faultLead, isFault) })
 	s.runSequence(ctx, 0, func(ev *workloads.Event) bool { return !isFault(ev) })
 
-	s.Events.Running.Wait()
-	s.Events.Done.Store(true)
+	s.Events.Finish()
 }
 
 // runSequence starts the selected events, each lead before it is due.
@@ -119,7 +118,7 @@ func (s *Scheduler) pauseGroup(at time.Duration, p *workloads.Pause) {
 	pause := generator.Pause{Group: g.Index, Until: at + p.For}
 
 	// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
-	s.Events.Running.Go(func() {
+	s.Events.Go(func() {
 		_ = s.Generators.Each(func(l *collect.Link) error { return l.Pause(s.Clock.Context(), pause) })
 	})
 

@@ -234,7 +234,7 @@ func (r *FaultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 	}
 	r.expectRedelivery(1)
 
-	r.Events.Running.Go(func() {
+	r.Events.Go(func() {
 		r.awaitRecovery(watch)
 		stopWatching()
 		r.Live.EndFault(live)
@@ -379,13 +379,13 @@ func NewFaultMonitor(
 	})
 }
 
-// FaultLog has the results of the faults. Its add methods are safe for concurrent use. Its fields may be used without the
-// lock once all events are over.
+// FaultLog has the results of the faults. The methods that add to it are safe for concurrent use, and the others
+// may be called once all events are over. The zero value is an empty log.
 type FaultLog struct {
 	mu             sync.Mutex
-	Watched        []WatchedFault // in the order in which they ended
-	Notes          []i18n.Message // findings about the target, for the verdict; the measurement stays valid
-	Down, LeftDown []string       // as in history.EndState
+	watched        []WatchedFault // in the order in which they ended
+	notes          []i18n.Message // findings about the target, for the verdict; the measurement stays valid
+	down, leftDown []string       // as in history.EndState
 }
 
 // WatchedFault is the result of a fault whose observation has ended.
@@ -398,27 +398,46 @@ type WatchedFault struct {
 func (l *FaultLog) AddFault(f results.Fault, acked []ledger.SequenceSet) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.Watched = append(l.Watched, WatchedFault{f, acked})
+	l.watched = append(l.watched, WatchedFault{f, acked})
 }
 
 func (l *FaultLog) addDown(node string, finding i18n.Message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.Notes = append(l.Notes, finding)
-	l.Down = append(l.Down, node)
+	l.notes = append(l.notes, finding)
+	l.down = append(l.down, node)
 }
 
 func (l *FaultLog) addLeftDown(brokers []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.LeftDown = append(l.LeftDown, brokers...)
+	l.leftDown = append(l.leftDown, brokers...)
 }
+
+// AddNote records a finding about the target.
+func (l *FaultLog) AddNote(finding i18n.Message) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.notes = append(l.notes, finding)
+}
+
+// Notes returns the findings about the target.
+func (l *FaultLog) Notes() []i18n.Message { return l.notes }
+
+// Down returns history.EndState.Down, as far as faults have caused it.
+func (l *FaultLog) Down() []string { return slices.Clone(l.down) }
+
+// LeftDown returns history.EndState.LeftDown.
+func (l *FaultLog) LeftDown() []string { return l.leftDown }
+
+// Watched returns the faults in the order in which they ended. The read-back completes them in place.
+func (l *FaultLog) Watched() []WatchedFault { return l.watched }
 
 // Results returns the faults in the order of their injection.
 func (l *FaultLog) Results() []results.Fault {
-	all := make([]results.Fault, len(l.Watched))
-	for i := range l.Watched {
-		all[i] = l.Watched[i].Fault
+	all := make([]results.Fault, len(l.watched))
+	for i := range l.watched {
+		all[i] = l.watched[i].Fault
 	}
 
 	slices.SortStableFunc(all, func(a, b results.Fault) int { return int(a.AtMillis - b.AtMillis) })

@@ -122,7 +122,7 @@ func TestFaultsWithinFaults(t *testing.T) {
 
 	var ended, faulted []string
 	listed := d.Results()
-	for i, f := range d.Watched {
+	for i, f := range d.watched {
 		ended = append(ended, f.Action)
 		faulted = append(faulted, listed[i].Action)
 	}

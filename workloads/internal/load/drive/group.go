@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -51,7 +50,7 @@ func (groups ConsumerGroups) Each(f func(*ConsumerGroup) error) error {
 // StartMembers starts the initial members of all groups, and waits until they own their queues.
 func (groups ConsumerGroups) StartMembers(ctx context.Context) error {
 	starts, startCtx := errgroup.WithContext(ctx)
-	if len(groups) > 0 && !groups[0].Layout.SpreadsClients() { // otherwise the groups share one interval
+	if len(groups) > 0 && !groups[0].layout.SpreadsClients() { // otherwise the groups share one interval
 		starts.SetLimit(1)
 	}
 
@@ -64,7 +63,7 @@ func (groups ConsumerGroups) StartMembers(ctx context.Context) error {
 
 	// The waiting comes after all starts, so that the groups rebalance at the same time.
 	for _, g := range groups {
-		if err := g.awaitReady(ctx, g.Members); err != nil {
+		if err := g.awaitReady(ctx, g.members); err != nil {
 			return err
 		}
 	}
@@ -72,40 +71,62 @@ func (groups ConsumerGroups) StartMembers(ctx context.Context) error {
 	return nil
 }
 
-// GroupSharing is what a client-only run knows about the other users of a group.
-type GroupSharing struct {
-	Backlog int64       // messages that the first members will get before the run's messages
-	Others  []string    // the other members, as of the last listing
-	Shared  atomic.Bool // the group had other members at some time
-	Lists   int         // how often the members were listed while the run had members in the group
-	OwnSeen bool        // at least one of these listings contained a member of the run
-}
-
 // ConsumerGroup decides which members a consumer group has, and in which generators they run.
 type ConsumerGroup struct {
-	Layout     *layout.Layout
-	Clock      *clock.Run
-	Log        *slog.Logger
-	Positions  driver.PositionReader // may be nil
-	Rewinder   driver.Rewinder       // may be nil
-	Protocol   driver.Explainer
-	Generators collect.Fleet
-	Collector  *collect.Collector
+	layout     *layout.Layout
+	clock      *clock.Run
+	log        *slog.Logger
+	positions  driver.PositionReader // may be nil
+	rewinder   driver.Rewinder       // may be nil
+	protocol   driver.Explainer
+	generators collect.Fleet
+	collector  *collect.Collector
 
+	// These fields describe the group, and never change.
 	Index    int // in the plan
 	Spec     *workloads.Consumer
 	Resource resources.Resource
 	Topics   *layout.TopicSet
-	Sharing  GroupSharing
-	replay   *replay // the rewind being followed, or nil; guarded by the collector's lock
 
-	Changing collect.Lock // serializes membership changes and rewinds
+	replay *replay // the rewind being followed, or nil; guarded by the collector's lock
+
+	changing collect.Lock // serializes membership changes and rewinds
 	want     int          // number of members that the group should have
 
 	mu      sync.Mutex
-	Members []*member // the oldest first
+	members []*member // the oldest first
 	started int       // members ever started
 	slow    int       // number of slow members
+}
+
+// NewConsumerGroup returns the group with an index in the plan, without members. positions and rewinder may be nil.
+func NewConsumerGroup(
+	index int,
+	l *layout.Layout,
+	clk *clock.Run,
+	log *slog.Logger,
+	positions driver.PositionReader,
+	rewinder driver.Rewinder,
+	protocol driver.Explainer,
+	generators collect.Fleet,
+	collector *collect.Collector,
+) *ConsumerGroup {
+	spec := &l.Plan.Consumers[index]
+	return &ConsumerGroup{
+		layout:     l,
+		clock:      clk,
+		log:        log,
+		positions:  positions,
+		rewinder:   rewinder,
+		protocol:   protocol,
+		generators: generators,
+		collector:  collector,
+		Index:      index,
+		Spec:       spec,
+		Resource:   l.Resources.Find(resources.ConsumerGroup, spec.Name),
+		Topics:     l.Topics[spec.Topic],
+		changing:   collect.NewLock(),
+	}
 }
 
 // member is a consumer that runs in a generator.
@@ -120,26 +141,43 @@ func (g *ConsumerGroup) Name() string { return g.Resource.Name }
 
 // Config returns the part of the configuration that all members share.
 func (g *ConsumerGroup) Config() driver.ConsumerConfig {
-	return g.Layout.ConsumerConfig(g.Spec, g.IsGuarded())
+	return g.layout.ConsumerConfig(g.Spec, g.IsGuarded())
+}
+
+// Pops reports whether the members consume with POP.
+func (g *ConsumerGroup) Pops() bool { return g.layout.Pops(g.Spec) }
+
+// CanFetchPositions reports whether FetchPositions may be called.
+func (g *ConsumerGroup) CanFetchPositions() bool { return g.positions != nil }
+
+// Members returns the current members, the oldest first.
+func (g *ConsumerGroup) Members() (all []generator.Member) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	for _, m := range g.members {
+		all = append(all, m.Member)
+	}
+	return all
 }
 
 // Size returns the current number of members.
 func (g *ConsumerGroup) Size() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return len(g.Members)
+	return len(g.members)
 }
 
 // SkipToEnd resets a group that begins at the end of its topic. The client's own setting is not enough, because the
 // effect of that setting depends on the age of the topic. isNew says that the run has created the group.
 func (g *ConsumerGroup) SkipToEnd(ctx context.Context, isNew bool) error {
-	if g.Rewinder == nil {
+	if g.rewinder == nil {
 		return nil // rely on ConsumerConfig.FromLast
 	}
 
 	// A proxy starts a new group at the end offset at the time of the group's first pop, which would skip what was
 	// sent before members joined.
-	popsLate := isNew && g.Layout.AlwaysPops && g.Layout.MembersAtStart(g.Spec) == 0
+	popsLate := isNew && g.layout.AlwaysPops && g.layout.MembersAtStart(g.Spec) == 0
 	needsReset := g.Spec.FromLast || popsLate
 	if !needsReset || g.Spec.Broadcast {
 		return nil
@@ -154,15 +192,15 @@ func (g *ConsumerGroup) SkipToEnd(ctx context.Context, isNew bool) error {
 // StartInitialMembers starts the initial members concurrently, each after its layout.Layout.StartOffset. They know of each
 // other, because an orderly member that took its queues before the others came could hold all locks for a minute.
 func (g *ConsumerGroup) StartInitialMembers(ctx context.Context) error {
-	g.want = g.Layout.MembersAtStart(g.Spec)
+	g.want = g.layout.MembersAtStart(g.Spec)
 	began := time.Now()
 
 	starts, ctx := errgroup.WithContext(ctx)
 	for i := range g.want {
-		offset := g.Layout.StartOffset(i, g.want)
+		offset := g.layout.StartOffset(i, g.want)
 		m := g.newMember()
 		m.Together = g.want
-		m.OthersWithin = g.Layout.StartOffset(g.want-1, g.want) - offset
+		m.OthersWithin = g.layout.StartOffset(g.want-1, g.want) - offset
 
 		starts.Go(func() error {
 			if err := clock.AwaitOffset(ctx, began, offset); err != nil {
@@ -186,9 +224,9 @@ func (g *ConsumerGroup) awaitJoined(ctx context.Context, text i18n.Message, join
 	if err == nil {
 		err = g.awaitReady(ctx, joined)
 	}
-	g.Collector.View(func(a *accounting.Aggregator) { a.EndStart(g.Index) })
+	g.collector.View(func(a *accounting.Aggregator) { a.EndStart(g.Index) })
 
-	if err != nil && g.Clock.IsStopped() {
+	if err != nil && g.clock.IsStopped() {
 		return text.And(i18n.Coded("members.unassigned", "the run ended before the new members had queues")), nil
 	}
 	return text, err
@@ -197,8 +235,8 @@ func (g *ConsumerGroup) awaitJoined(ctx context.Context, text i18n.Message, join
 // resizeTo starts or closes members. It returns the new members without waiting for their queues, because client-go
 // may take a minute to reassign a queue and the next change must not be late.
 func (g *ConsumerGroup) resizeTo(ctx context.Context, n int) (text i18n.Message, joined []*member, err error) {
-	g.Changing.Lock()
-	defer g.Changing.Unlock()
+	g.changing.Lock()
+	defer g.changing.Unlock()
 
 	before := g.Size()
 	if n >= before {
@@ -211,7 +249,7 @@ func (g *ConsumerGroup) resizeTo(ctx context.Context, n int) (text i18n.Message,
 		g.announceSize(g.Size() - 1) // the other members keep consuming until they are closed
 
 		g.mu.Lock()
-		newest := g.Members[len(g.Members)-1]
+		newest := g.members[len(g.members)-1]
 		g.mu.Unlock()
 
 		leaveErr := g.closeMember(newest)
@@ -231,14 +269,14 @@ func (g *ConsumerGroup) resizeTo(ctx context.Context, n int) (text i18n.Message,
 
 // announceSize tells the accounting that members are about to join or leave.
 func (g *ConsumerGroup) announceSize(n int) {
-	g.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Resize(g.Index, n) })
+	g.collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Resize(g.Index, n) })
 }
 
 func (g *ConsumerGroup) describeCommitFailure(m *member, err error) i18n.Message {
 	if err == nil {
 		return i18n.Message{}
 	}
-	g.Log.Warn("a member left without committing", "member", m.name, "error", err)
+	g.log.Warn("a member left without committing", "member", m.name, "error", err)
 	return i18n.Coded("member.uncommitted", "%s could not commit its offsets", m.name)
 }
 
@@ -257,7 +295,7 @@ func (g *ConsumerGroup) StartMember(ctx context.Context) (*member, error) {
 func (g *ConsumerGroup) joinMember(ctx context.Context, m *member) error {
 	if err := m.host.AnnotateError(m.host.Join(ctx, m.Member)); err != nil {
 		g.forgetMember(m)
-		if g.Clock.IsStopped() {
+		if g.clock.IsStopped() {
 			err = errRunEnded
 		}
 		return i18n.Errorf("starting consumer %s: %w", m.name, err)
@@ -266,15 +304,15 @@ func (g *ConsumerGroup) joinMember(ctx context.Context, m *member) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	g.Members = append(g.Members, m)
-	slices.SortFunc(g.Members, func(a, b *member) int { return a.Number - b.Number })
+	g.members = append(g.members, m)
+	slices.SortFunc(g.members, func(a, b *member) int { return a.Number - b.Number })
 	return nil
 }
 
 // startMemberWithRetry retries StartMember until the run ends, because a broker may be down during the load.
 func (g *ConsumerGroup) startMemberWithRetry(ctx context.Context) (*member, error) {
 	m, err := g.StartMember(ctx)
-	for err != nil && g.Clock.WaitUntil(g.Clock.Elapsed()+time.Second) {
+	for err != nil && g.clock.WaitUntil(g.clock.Elapsed()+time.Second) {
 		m, err = g.StartMember(ctx)
 	}
 	return m, err
@@ -287,11 +325,11 @@ func (g *ConsumerGroup) newMember() *member {
 	defer g.mu.Unlock()
 
 	position := g.started
-	for _, earlier := range g.Layout.Plan.Consumers[:g.Index] {
+	for _, earlier := range g.layout.Plan.Consumers[:g.Index] {
 		position += earlier.Members
 	}
 
-	m := &member{name: g.Layout.MemberName(g.Spec, g.started), host: g.Generators[position%len(g.Generators)]}
+	m := &member{name: g.layout.MemberName(g.Spec, g.started), host: g.generators[position%len(g.generators)]}
 	m.Group = g.Index
 	m.Number = g.started
 	m.Slowdown = 1
@@ -308,7 +346,7 @@ func (g *ConsumerGroup) newMember() *member {
 func (g *ConsumerGroup) forgetMember(m *member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.Members = slices.DeleteFunc(g.Members, func(o *member) bool { return o == m })
+	g.members = slices.DeleteFunc(g.members, func(o *member) bool { return o == m })
 	if m.Slowdown > 1 {
 		g.slow--
 	}
@@ -327,8 +365,8 @@ func (g *ConsumerGroup) closeMember(m *member) error {
 // awaitReady waits until members own their queues. The returned error includes the errors that clients had during
 // the wait.
 func (g *ConsumerGroup) awaitReady(ctx context.Context, members []*member) error {
-	began := g.Clock.Now()
-	err := g.Generators.Each(func(host *collect.Link) error {
+	began := g.clock.Now()
+	err := g.generators.Each(func(host *collect.Link) error {
 		var own []generator.MemberID
 		for _, m := range members {
 			if m.host == host {
@@ -342,7 +380,7 @@ func (g *ConsumerGroup) awaitReady(ctx context.Context, members []*member) error
 		return host.AwaitReady(ctx, own)
 	})
 	if err != nil && ctx.Err() == nil {
-		for _, clientErr := range accounting.ClientErrors(&g.Collector.Errors, g.Protocol) {
+		for _, clientErr := range accounting.ClientErrors(&g.collector.Errors, g.protocol) {
 			if clientErr.Until.After(began) {
 				err = i18n.Errorf("%w; %s", err, judge.DescribeErrors(&clientErr))
 			}
@@ -367,12 +405,12 @@ func (g *ConsumerGroup) replaceOldest(
 	if m == nil {
 		return i18n.Coded("churn.empty", "there was no member to leave"), nil, nil
 	}
-	if !g.Clock.WaitUntil(g.Clock.Elapsed() + away) {
+	if !g.clock.WaitUntil(g.clock.Elapsed() + away) {
 		return i18n.Coded("churn.runEnded", "%s left; the run ended before another member joined", m.name), nil, nil
 	}
 
-	g.Changing.Lock()
-	defer g.Changing.Unlock()
+	g.changing.Lock()
+	defer g.changing.Unlock()
 
 	if g.Size() >= g.want {
 		return i18n.Coded("churn.resized", "%s left; no replacement was needed, because the group was resized", m.name), nil, nil
@@ -391,12 +429,12 @@ func (g *ConsumerGroup) replaceOldest(
 // RemoveOldest closes and returns the oldest member, or nil if the group is empty. After an error the member is
 // removed too, but may not have committed.
 func (g *ConsumerGroup) RemoveOldest() (m *member, err error) {
-	g.Changing.Lock()
-	defer g.Changing.Unlock()
+	g.changing.Lock()
+	defer g.changing.Unlock()
 
 	g.mu.Lock()
-	if len(g.Members) > 0 {
-		m = g.Members[0]
+	if len(g.members) > 0 {
+		m = g.members[0]
 	}
 	g.mu.Unlock()
 

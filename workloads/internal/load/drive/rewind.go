@@ -88,8 +88,8 @@ func (r *RewindRunner) resetGroup(
 	ctx context.Context, g *ConsumerGroup, progress *replay, to driver.Place,
 ) (before map[driver.Queue]driver.Position, offsets map[driver.Queue]int64, err error) {
 	// Membership must not change meanwhile, because a leaving member would commit its old offset.
-	g.Changing.Lock()
-	defer g.Changing.Unlock()
+	g.changing.Lock()
+	defer g.changing.Unlock()
 
 	before, err = g.FetchPositions(ctx)
 	if err != nil {
@@ -149,14 +149,14 @@ func isExactRewind(
 	topic, queue := g.Topics.Locate(q)
 	wanted := to.At.Truncate(time.Millisecond) // brokers store times in milliseconds
 	if offset > before.Min {
-		previous, found, err := g.Rewinder.Stored(ctx, topic, queue, offset-1)
+		previous, found, err := g.rewinder.Stored(ctx, topic, queue, offset-1)
 		skipsMessage := found && !previous.Before(wanted)
 		if err != nil || skipsMessage {
 			return false, err
 		}
 	}
 
-	first, found, err := g.Rewinder.Stored(ctx, topic, queue, offset)
+	first, found, err := g.rewinder.Stored(ctx, topic, queue, offset)
 	replaysTooMuch := found && first.Before(wanted)
 	return err == nil && !replaysTooMuch, err
 }

@@ -25,6 +25,7 @@ type Steering struct {
 	Clock      *clock.Run
 	Generators collect.Fleet
 	Collector  *collect.Collector
+	End        *collect.Ending
 }
 
 // Run returns when the search is over and the drain has begun, or when the run has stopped.
@@ -93,5 +94,5 @@ func (s *Steering) Announce(step results.SearchStep) {
 
 // Abort implements search.Load.
 func (s *Steering) Abort(cause i18n.Message) {
-	s.Collector.End.Abort(collect.DescribeStop(s.Clock.Elapsed(), cause))
+	s.End.Abort(collect.DescribeStop(s.Clock.Elapsed(), cause))
 }

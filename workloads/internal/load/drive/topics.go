@@ -42,7 +42,7 @@ func CollectQueues[T any](ctx context.Context, t *layout.TopicSet,
 // FetchPositions returns the position of a group in each of its queues.
 func (g *ConsumerGroup) FetchPositions(ctx context.Context) (map[driver.Queue]driver.Position, error) {
 	return CollectQueues(ctx, g.Topics, func(ctx context.Context, topic string) (map[driver.Queue]driver.Position, error) {
-		return g.Positions.Positions(ctx, g.Name(), topic)
+		return g.positions.Positions(ctx, g.Name(), topic)
 	})
 }
 
@@ -52,6 +52,6 @@ func (g *ConsumerGroup) resetOffsets(ctx context.Context, to driver.Place, onlin
 		return nil, g.Resource.Refuse(i18n.Sprintf("the run has not created consumer group %s", g.Name()))
 	}
 	return CollectQueues(ctx, g.Topics, func(ctx context.Context, topic string) (map[driver.Queue]int64, error) {
-		return g.Rewinder.Rewind(ctx, g.Name(), topic, to, online)
+		return g.rewinder.Rewind(ctx, g.Name(), topic, to, online)
 	})
 }

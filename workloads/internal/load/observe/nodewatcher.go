@@ -19,15 +19,34 @@ const (
 
 // NodeWatcher keeps the state of the nodes current, and records when a node goes down and returns.
 type NodeWatcher struct {
-	Query     func(context.Context) []results.NodeState
-	IsDrill   bool
-	Clock     *clock.Run
-	Collector *collect.Collector
-	Events    *collect.EventLog
-	Live      *collect.LiveLog
+	query     func(context.Context) []results.NodeState
+	isDrill   bool
+	clock     *clock.Run
+	collector *collect.Collector
+	events    *collect.EventLog
+	live      *collect.LiveLog
 
 	lastUp map[string]upState // a node that was down from the start is absent
 	down   map[string]history.Event
+}
+
+// NewNodeWatcher returns a watcher that gets the states of the nodes from query.
+func NewNodeWatcher(
+	query func(context.Context) []results.NodeState,
+	isDrill bool,
+	clk *clock.Run,
+	collector *collect.Collector,
+	events *collect.EventLog,
+	live *collect.LiveLog,
+) *NodeWatcher {
+	return &NodeWatcher{
+		query:     query,
+		isDrill:   isDrill,
+		clock:     clk,
+		collector: collector,
+		events:    events,
+		live:      live,
+	}
 }
 
 // upState says when a node was last up, and which broker it then belonged to.
@@ -43,7 +62,7 @@ func (w *NodeWatcher) run(ctx context.Context) {
 
 	var lastPoll time.Time
 	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
-		if w.IsDrill || len(w.down) > 0 || w.Live.IsFaultWatched() || time.Since(lastPoll) >= nodeIdleInterval {
+		if w.isDrill || len(w.down) > 0 || w.live.IsFaultWatched() || time.Since(lastPoll) >= nodeIdleInterval {
 			w.Poll(ctx)
 			lastPoll = time.Now()
 		}
@@ -52,14 +71,14 @@ func (w *NodeWatcher) run(ctx context.Context) {
 
 // Poll queries the nodes once. Other callers than Run must wait until that has returned.
 func (w *NodeWatcher) Poll(ctx context.Context) {
-	asked := w.Clock.Elapsed()
-	nodes := w.Query(ctx)
+	asked := w.clock.Elapsed()
+	nodes := w.query(ctx)
 	if ctx.Err() != nil {
 		return
 	}
 
-	now := w.Clock.Elapsed()
-	w.Live.SetNodes(nodes)
+	now := w.clock.Elapsed()
+	w.live.SetNodes(nodes)
 
 	for _, node := range nodes {
 		lastUp, wasUp := w.lastUp[node.Name]
@@ -74,7 +93,7 @@ func (w *NodeWatcher) Poll(ctx context.Context) {
 				delete(w.down, node.Name)
 				w.recordChange(event, "up", now, i18n.Coded("node.up", "node %s is up again", node.Name))
 			}
-		case wasUp && !wasDown && !w.Live.HasFaultOn(node.Name) && !w.Collector.IsInjecting(node.Name): // a fault is an event already
+		case wasUp && !wasDown && !w.live.HasFaultOn(node.Name) && !w.collector.IsInjecting(node.Name): // a fault is an event already
 			event = history.Event{
 				Kind:      history.NodeDown,
 				Subject:   node.Name,
@@ -91,9 +110,9 @@ func (w *NodeWatcher) Poll(ctx context.Context) {
 }
 
 func (w *NodeWatcher) recordChange(event history.Event, what string, at time.Duration, text i18n.Message) {
-	w.Collector.RecordEvent(event)
-	w.Events.AddEvent(results.Event{AtMillis: at.Milliseconds(), What: what, Target: event.Subject, Result: text})
-	w.Live.AddObserved(results.LiveEvent{
+	w.collector.RecordEvent(event)
+	w.events.AddEvent(results.Event{AtMillis: at.Milliseconds(), What: what, Target: event.Subject, Result: text})
+	w.live.AddObserved(results.LiveEvent{
 		AtMillis: at.Milliseconds(), Kind: results.LiveRoute, Subject: event.Subject, Message: text,
 	})
 }

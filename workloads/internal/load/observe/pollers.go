@@ -25,30 +25,52 @@ import (
 
 // Samplers observe the target during the load, for the timeline.
 type Samplers struct {
-	Lag        *LagPoller
-	Slaves     *ReplicaPoller
-	Nodes      func() []profiles.Node
-	NodeStates *NodeWatcher // may be nil
+	lag        *LagPoller
+	slaves     *ReplicaPoller
+	nodes      func() []profiles.Node
+	nodeStates *NodeWatcher // may be nil
 	usage      *sysmon.Monitor
 
-	Target           EvidenceSource
-	Groups           []*drive.ConsumerGroup
+	target           EvidenceSource
+	groups           []*drive.ConsumerGroup
 	topology         *results.Topology
 	topologyRecorded bool
 }
 
+// NewSamplers returns samplers that do nothing until StartPolling.
+func NewSamplers(
+	lag *LagPoller,
+	slaves *ReplicaPoller,
+	nodes func() []profiles.Node,
+	target EvidenceSource,
+) *Samplers {
+	return &Samplers{
+		lag:    lag,
+		slaves: slaves,
+		nodes:  nodes,
+		target: target,
+	}
+}
+
+// Attach adds the parts that depend on the collector, which itself depends on the samplers. It must be called before
+// any other method. nodeStates may be nil.
+func (s *Samplers) Attach(groups drive.ConsumerGroups, nodeStates *NodeWatcher) {
+	s.groups = groups
+	s.nodeStates = nodeStates
+}
+
 // StartUsageMonitor takes the first sample of the nodes' resource usage.
-func (s *Samplers) StartUsageMonitor() { s.usage = sysmon.New(s.Nodes) }
+func (s *Samplers) StartUsageMonitor() { s.usage = sysmon.New(s.nodes) }
 
 // StartPolling queries the target in the background, until stop is called.
 func (s *Samplers) StartPolling() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var polling sync.WaitGroup
-	polling.Go(func() { s.Target.Run(ctx) })
-	polling.Go(func() { s.Lag.run(ctx) })
-	polling.Go(func() { s.Slaves.run(ctx) })
-	if s.NodeStates != nil {
-		polling.Go(func() { s.NodeStates.run(ctx) })
+	polling.Go(func() { s.target.Run(ctx) })
+	polling.Go(func() { s.lag.run(ctx) })
+	polling.Go(func() { s.slaves.run(ctx) })
+	if s.nodeStates != nil {
+		polling.Go(func() { s.nodeStates.run(ctx) })
 	}
 
 	return func() {
@@ -59,9 +81,9 @@ func (s *Samplers) StartPolling() (stop func()) {
 
 // TakePoint returns what was sampled since the last call.
 func (s *Samplers) TakePoint() results.Point {
-	p := results.Point{Lag: s.Lag.Take(), Nodes: s.usage.Sample()}
-	p.Behind, p.Samples.ReplicationLag = s.Slaves.take()
-	p.Samples.QueueLag = s.Lag.takeQueues()
+	p := results.Point{Lag: s.lag.Take(), Nodes: s.usage.Sample()}
+	p.Behind, p.Samples.ReplicationLag = s.slaves.take()
+	p.Samples.QueueLag = s.lag.takeQueues()
 	return p
 }
 
@@ -69,12 +91,12 @@ func (s *Samplers) TakePoint() results.Point {
 func (s *Samplers) DiscardUsage() { s.usage.Sample() }
 
 // Finish takes the samples that belong to the last interval.
-func (s *Samplers) Finish() { s.Target.Finish(context.Background()) }
+func (s *Samplers) Finish() { s.target.Finish(context.Background()) }
 
 // Summarize sets the nodes and the replication of a run.
 func (s *Samplers) Summarize(run *results.Run) {
 	run.Nodes = mergeNodes(s.usage.Nodes(), run.Nodes)
-	run.Replication = s.Slaves.summary()
+	run.Replication = s.slaves.summary()
 }
 
 // mergeNodes returns the nodes whose resources were monitored, with what the caller has said about them, followed by the
@@ -379,9 +401,9 @@ func (l *LagPoller) takeQueues() map[string]map[string][]int64 {
 
 // LagPeakSampler adds samples of the lag at the times when events let a group drain a backlog.
 type LagPeakSampler struct {
-	Poller     *LagPoller
-	Clock      *clock.Run
-	Background *sync.WaitGroup
+	Poller *LagPoller
+	Clock  *clock.Run
+	Events *collect.EventLog
 }
 
 // SampleAt samples the lag of a group at a time of the run. The sample is taken in the background, so that no event is
@@ -391,7 +413,7 @@ func (s *LagPeakSampler) SampleAt(at time.Duration, c *workloads.Consumer) {
 		return
 	}
 
-	s.Background.Go(func() {
+	s.Events.Go(func() {
 		if s.Clock.WaitUntil(at) {
 			s.Poller.samplePeak(s.Clock.Context(), c)
 		}

@@ -26,8 +26,11 @@ const (
 type RouteState struct {
 	masters map[string]string // by broker, as in the latest route
 	last    map[string]string // like masters, but also keeps the brokers that have left the route
-	Changes int
+	changes int
 }
+
+// HasChanged reports whether the route has changed during the load.
+func (r *RouteState) HasChanged() bool { return r.changes > 0 }
 
 // LacksBroker reports whether a broker has left the route and has not returned.
 func (r *RouteState) LacksBroker() bool { return len(r.masters) < len(r.last) }
@@ -39,35 +42,60 @@ func (r *RouteState) AbsentBrokers() []string {
 
 // RouteWatcher records the changes in the route of one topic.
 type RouteWatcher struct {
-	Reader    driver.RouteReader
-	Topic     string
-	Nodes     collect.NodeList
-	Clock     *clock.Run
-	Log       *slog.Logger
-	Collector *collect.Collector
-	Events    *collect.EventLog
-	Live      *collect.LiveLog
-	State     *RouteState
+	reader    driver.RouteReader
+	topic     string
+	nodes     collect.NodeList
+	clock     *clock.Run
+	log       *slog.Logger
+	collector *collect.Collector
+	events    *collect.EventLog
+	live      *collect.LiveLog
+	state     *RouteState
 	unrouted  map[string]history.Event // by broker: the latest
+}
+
+// NewRouteWatcher returns a watcher that keeps state up to date while it runs.
+func NewRouteWatcher(
+	reader driver.RouteReader,
+	topic string,
+	nodes collect.NodeList,
+	clk *clock.Run,
+	log *slog.Logger,
+	collector *collect.Collector,
+	events *collect.EventLog,
+	live *collect.LiveLog,
+	state *RouteState,
+) *RouteWatcher {
+	return &RouteWatcher{
+		reader:    reader,
+		topic:     topic,
+		nodes:     nodes,
+		clock:     clk,
+		log:       log,
+		collector: collector,
+		events:    events,
+		live:      live,
+		state:     state,
+		unrouted:  map[string]history.Event{},
+	}
 }
 
 // Run polls the route until ctx ends.
 func (w *RouteWatcher) Run(ctx context.Context) {
-	w.unrouted = map[string]history.Event{}
 	var lastPoll time.Duration
 	wasFailing := false
 
 	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); pause = routePollInterval {
 		pollCtx, cancel := context.WithTimeout(ctx, routeTimeout)
-		masters, err := w.Reader.Masters(pollCtx, w.Topic)
+		masters, err := w.reader.Masters(pollCtx, w.topic)
 		cancel()
 		if err != nil && !wasFailing && ctx.Err() == nil {
-			w.Log.Warn("polling the route", "topic", w.Topic, "error", err)
+			w.log.Warn("polling the route", "topic", w.topic, "error", err)
 		}
 
 		wasFailing = err != nil
 		if err == nil {
-			now := w.Clock.Elapsed()
+			now := w.clock.Elapsed()
 			w.recordChanges(masters, lastPoll, now)
 			lastPoll = now
 		}
@@ -76,7 +104,7 @@ func (w *RouteWatcher) Run(ctx context.Context) {
 
 // recordChanges compares a route with the previous one. Each difference arose between the two polls.
 func (w *RouteWatcher) recordChanges(masters map[string]string, lastPoll, now time.Duration) {
-	state := w.State
+	state := w.state
 	if state.last == nil { // the first route is no change
 		state.masters = masters
 		state.last = map[string]string{}
@@ -87,7 +115,7 @@ func (w *RouteWatcher) recordChanges(masters map[string]string, lastPoll, now ti
 
 	for _, broker := range slices.Sorted(maps.Keys(state.last)) {
 		if before, after := state.masters[broker], masters[broker]; before != after {
-			w.Collector.View((*accounting.Aggregator).ExpectRestart)
+			w.collector.View((*accounting.Aggregator).ExpectRestart)
 			w.recordChange(broker, before, after, lastPoll, now)
 			w.announceChange(now, broker, lastKnown[broker], after)
 		}
@@ -108,7 +136,7 @@ func (w *RouteWatcher) recordChange(broker, before, after string, lastPoll, now 
 		event = left
 		event.To = now
 	}
-	w.Collector.RecordEvent(event)
+	w.collector.RecordEvent(event)
 }
 
 // announceChange records a change of a broker's master. last is the address of the last known master, and
@@ -116,7 +144,7 @@ func (w *RouteWatcher) recordChange(broker, before, after string, lastPoll, now 
 func (w *RouteWatcher) announceChange(at time.Duration, broker, last, master string) {
 	ev := results.Event{AtMillis: at.Milliseconds(), What: "route", Target: broker}
 	live := results.LiveEvent{AtMillis: ev.AtMillis, Kind: results.LiveRoute, Subject: broker}
-	switch node := w.Nodes.NameOf(master); {
+	switch node := w.nodes.NameOf(master); {
 	case master == "":
 		live.Message = i18n.Coded("route.left", "%s has no writable master in the route", broker)
 	case master == last || last == "":
@@ -128,10 +156,10 @@ func (w *RouteWatcher) announceChange(at time.Duration, broker, last, master str
 		live.Message = i18n.Coded("live.master", "%s is the new master of %s", node, broker)
 	}
 
-	w.Live.AddObserved(live)
-	w.State.Changes++
-	if w.State.Changes <= maxRouteEvents {
+	w.live.AddObserved(live)
+	w.state.changes++
+	if w.state.changes <= maxRouteEvents {
 		ev.Result = live.Message
-		w.Events.AddEvent(ev)
+		w.events.AddEvent(ev)
 	}
 }

@@ -60,8 +60,8 @@ func (s *Samplers) DiscoverTopology(ctx context.Context, l *layout.Layout) (find
 		}
 	}
 
-	topology := s.Target.Discover(ctx, topics, func(name string) bool { return own[name] })
-	for _, g := range s.Groups {
+	topology := s.target.Discover(ctx, topics, func(name string) bool { return own[name] })
+	for _, g := range s.groups {
 		topology.Groups = append(topology.Groups, describeGroup(g, l.MembersAtStart(g.Spec)))
 	}
 	s.topology = &topology
@@ -79,7 +79,7 @@ func describeGroup(g *drive.ConsumerGroup, members int) results.GroupTopology {
 		Members:   members,
 		Threads:   max(1, g.Spec.Threads),
 		Batch:     g.Spec.Batch,
-		Exclusive: !g.Spec.Broadcast && !g.Layout.Pops(g.Spec),
+		Exclusive: !g.Spec.Broadcast && !g.Pops(),
 		Serial:    g.Spec.Mode == workloads.Orderly,
 		Broadcast: g.Spec.Broadcast,
 	}
@@ -89,8 +89,8 @@ func describeGroup(g *drive.ConsumerGroup, members int) results.GroupTopology {
 // event.
 func (s *Samplers) AddNodeSamples(p *results.Point) {
 	var t results.Topology
-	p.Samples.Nodes, t = s.Target.Take(p)
-	for _, g := range s.Groups {
+	p.Samples.Nodes, t = s.target.Take(p)
+	for _, g := range s.groups {
 		t.Groups = append(t.Groups, describeGroup(g, g.Size()))
 	}
 

@@ -39,13 +39,33 @@ var ErrCannotWatch = i18n.Errorf("rmqbench cannot watch consumer group")
 // OffsetWatcher reads the offsets of the groups whose messages the ledger does not count: the application's groups, and the run's
 // own that read the results of a service. It passes them to the accounting.
 type OffsetWatcher struct {
-	Reader    driver.GroupWatcher // may be nil
-	Layout    *layout.Layout
-	Clock     *clock.Run
-	Collector *collect.Collector
+	reader    driver.GroupWatcher // may be nil
+	layout    *layout.Layout
+	clock     *clock.Run
+	collector *collect.Collector
+	end       *collect.Ending
 	groups    []*observedGroup // set by FindGroups
 
-	StartsCaughtUp bool // see Target.StartCaughtUp
+	startsCaughtUp bool // see Target.StartCaughtUp
+}
+
+// NewOffsetWatcher returns a watcher that has no groups until FindGroups. reader may be nil.
+func NewOffsetWatcher(
+	reader driver.GroupWatcher,
+	l *layout.Layout,
+	clk *clock.Run,
+	collector *collect.Collector,
+	end *collect.Ending,
+	startsCaughtUp bool,
+) *OffsetWatcher {
+	return &OffsetWatcher{
+		reader:         reader,
+		layout:         l,
+		clock:          clk,
+		collector:      collector,
+		end:            end,
+		startsCaughtUp: startsCaughtUp,
+	}
 }
 
 // observedGroup is a group of an OffsetWatcher. One goroutine at a time reads it.
@@ -65,13 +85,13 @@ type observedGroup struct {
 
 // FindGroups decides which groups are read, and refuses a watched group that would show nothing.
 func (w *OffsetWatcher) FindGroups(ctx context.Context) error {
-	for _, watched := range w.Layout.Plan.Watched {
+	for _, watched := range w.layout.Plan.Watched {
 		g := &observedGroup{
 			name:      watched.Name,
-			onTarget:  w.Layout.GroupName(watched.Name),
-			topics:    w.Layout.Topics[watched.Topic],
+			onTarget:  w.layout.GroupName(watched.Name),
+			topics:    w.layout.Topics[watched.Topic],
 			isWatched: true,
-			stopsRun: slices.ContainsFunc(w.Layout.Plan.Thresholds, func(t workloads.Threshold) bool {
+			stopsRun: slices.ContainsFunc(w.layout.Plan.Thresholds, func(t workloads.Threshold) bool {
 				return t.AbortsOnLagOf(watched.Name)
 			}),
 		}
@@ -81,10 +101,10 @@ func (w *OffsetWatcher) FindGroups(ctx context.Context) error {
 		w.groups = append(w.groups, g)
 	}
 
-	for _, c := range w.Layout.Plan.Consumers {
-		if c.Match != nil && !c.Broadcast && w.Reader != nil {
-			g := &observedGroup{name: c.Name, onTarget: w.Layout.GroupName(c.Name), topics: w.Layout.Topics[c.Topic]}
-			g.client = lag.Client{Pops: w.Layout.Pops(&c), Filters: c.SQL != "" || workloads.SelectedTags(c.Tags) != nil}
+	for _, c := range w.layout.Plan.Consumers {
+		if c.Match != nil && !c.Broadcast && w.reader != nil {
+			g := &observedGroup{name: c.Name, onTarget: w.layout.GroupName(c.Name), topics: w.layout.Topics[c.Topic]}
+			g.client = lag.Client{Pops: w.layout.Pops(&c), Filters: c.SQL != "" || workloads.SelectedTags(c.Tags) != nil}
 			g.interval = offsetInterval * time.Duration(len(g.topics.Names))
 			w.groups = append(w.groups, g)
 		}
@@ -95,13 +115,13 @@ func (w *OffsetWatcher) FindGroups(ctx context.Context) error {
 
 // inspectGroup checks that an application's group consumes its topics, and completes g.
 func (w *OffsetWatcher) inspectGroup(ctx context.Context, g *observedGroup) error {
-	if w.Reader == nil {
+	if w.reader == nil {
 		return i18n.Errorf("`watch` reads offsets from the brokers, and gRPC does not show them: add %s HOST:PORT", option.Namesrv)
 	}
 
 	queues := 0
 	for _, topic := range g.topics.Names {
-		info, err := w.Reader.InspectGroup(ctx, g.onTarget, topic)
+		info, err := w.reader.InspectGroup(ctx, g.onTarget, topic)
 		if errors.Is(err, driver.ErrForbidden) { // not wrapped, because the general advice on permissions does not apply
 			return i18n.Errorf("the user needs the permission Get on topic %s, and Get or Sub on the group (%v)", topic, err)
 		}
@@ -124,11 +144,11 @@ func (w *OffsetWatcher) inspectGroup(ctx context.Context, g *observedGroup) erro
 	}
 
 	if g.stopsRun && g.client.Pops {
-		w.Collector.ShowNotice(i18n.Sprintf("consumer group %s uses POP, so its lag leaves out the messages that it has "+
+		w.collector.ShowNotice(i18n.Sprintf("consumer group %s uses POP, so its lag leaves out the messages that it has "+
 			"fetched and not finished, and abortOnFail may stop the run late", g.onTarget))
 	}
 	if g.members == 0 {
-		w.Collector.ShowNotice(i18n.Sprintf("the brokers list no member of consumer group %s: either its application is not "+
+		w.collector.ShowNotice(i18n.Sprintf("the brokers list no member of consumer group %s: either its application is not "+
 			"running, or it consumes through a proxy", g.onTarget))
 	}
 	return nil
@@ -162,12 +182,12 @@ func (w *OffsetWatcher) Track(a *accounting.Aggregator) {
 
 // BeginReading is the last step before the load, so that run continues the readings without a gap.
 func (w *OffsetWatcher) BeginReading(ctx context.Context) error {
-	began := w.Clock.Now()
+	began := w.clock.Now()
 	if err := w.takeFirstReadings(ctx); err != nil {
 		return err
 	}
 
-	if w.StartsCaughtUp {
+	if w.startsCaughtUp {
 		if err := w.awaitCatchUp(ctx, began); err != nil {
 			return err
 		}
@@ -180,7 +200,7 @@ func (w *OffsetWatcher) BeginReading(ctx context.Context) error {
 // checkInitialLags refuses a load that a watched group's lag would stop at once. Such a run would
 // measure nothing, and would fail for a lag that it has not caused.
 func (w *OffsetWatcher) checkInitialLags() error {
-	plan := w.Layout.Plan
+	plan := w.layout.Plan
 	for g, tracker := range w.watched {
 		for _, t := range plan.Thresholds {
 			appliesAtOnce := t.DelayAbortEval == 0 && (t.Phase == "" || t.Phase == plan.Phases[0].Name)
@@ -221,10 +241,10 @@ func (g *observedGroup) unreadableError() error {
 
 // awaitCommits reads the groups until their true positions are known, which takes until the next commit of one that is consuming.
 func (w *OffsetWatcher) awaitCommits(ctx context.Context) {
-	deadline := w.Clock.Now().Add(lag.MinStall + time.Second)
+	deadline := w.clock.Now().Add(lag.MinStall + time.Second)
 	isLocated := func(g *observedGroup, t *lag.OffsetTracker) bool { return g.members == 0 || t.IsLocated() }
 
-	for !w.allWatched(isLocated) && w.Clock.Now().Before(deadline) && clock.Sleep(offsetInterval, ctx.Done()) {
+	for !w.allWatched(isLocated) && w.clock.Now().Before(deadline) && clock.Sleep(offsetInterval, ctx.Done()) {
 		w.forEachGroup(func(g *observedGroup) { w.readGroup(ctx, g) })
 	}
 }
@@ -237,10 +257,10 @@ func (w *OffsetWatcher) awaitCatchUp(ctx context.Context, since time.Time) error
 	}
 
 	behind := i18n.Count(w.totalLag())
-	w.Collector.ShowNotice(i18n.Sprintf("Waiting for the application to catch up with %s {message|messages} …", behind))
+	w.collector.ShowNotice(i18n.Sprintf("Waiting for the application to catch up with %s {message|messages} …", behind))
 
 	var progress lag.Progress
-	for !w.HaveCaughtUp(since) && progress.Add(w.Clock.Now(), w.totalLag()) {
+	for !w.HaveCaughtUp(since) && progress.Add(w.clock.Now(), w.totalLag()) {
 		if !clock.Sleep(offsetInterval, ctx.Done()) {
 			return ctx.Err()
 		}
@@ -280,31 +300,31 @@ func (w *OffsetWatcher) Run(ctx context.Context) {
 // checkProtected stops a load that a group's lag could no longer stop. A cluster that is too busy to report
 // offsets is the one in which an application suffers most. A plan that expects outages gets a notice instead.
 func (w *OffsetWatcher) checkProtected(g *observedGroup) {
-	if !g.stopsRun || g.readErr == nil || w.Clock.Since(g.lastRead) < maxUnprotected || !w.Collector.IsLoading() {
+	if !g.stopsRun || g.readErr == nil || w.clock.Since(g.lastRead) < maxUnprotected || !w.collector.IsLoading() {
 		return
 	}
 
 	problem := i18n.Coded("watch.unprotected", "abortOnFail cannot protect consumer group %s, because its offsets "+
 		"could not be read for %s (%v)", g.onTarget, maxUnprotected, g.readErr)
-	if plan := w.Layout.Plan; plan.Drill || len(plan.Faults()) > 0 {
-		w.Collector.ShowNotice(problem)
-		g.lastRead = w.Clock.Now() // the next notice is due after the same time
+	if plan := w.layout.Plan; plan.Drill || len(plan.Faults()) > 0 {
+		w.collector.ShowNotice(problem)
+		g.lastRead = w.clock.Now() // the next notice is due after the same time
 		return
 	}
-	w.Collector.End.Abort(collect.DescribeStop(w.Clock.Elapsed(), problem))
+	w.end.Abort(collect.DescribeStop(w.clock.Elapsed(), problem))
 }
 
 // untilNextRead lets a read fall on the start of each phase. Otherwise the first messages of a rush would be attributed to the
 // calm before it.
 func (w *OffsetWatcher) untilNextRead(g *observedGroup) time.Duration {
-	now := w.Clock.Elapsed()
+	now := w.clock.Elapsed()
 	if now < 0 {
 		return -now
 	}
 
-	phase := w.Clock.PhaseAt(now)
-	wait := g.interval - (now-w.Clock.From(phase))%g.interval
-	if untilEnd := w.Clock.To(phase) - now; untilEnd > 0 {
+	phase := w.clock.PhaseAt(now)
+	wait := g.interval - (now-w.clock.From(phase))%g.interval
+	if untilEnd := w.clock.To(phase) - now; untilEnd > 0 {
 		return min(wait, untilEnd)
 	}
 	return wait
@@ -323,11 +343,11 @@ func (w *OffsetWatcher) readGroup(ctx context.Context, g *observedGroup) {
 	limited, cancel := context.WithTimeout(ctx, lag.MaxReadTime(g.interval))
 	defer cancel()
 
-	began := w.Clock.Now()
+	began := w.clock.Now()
 	positions, err := drive.CollectQueues(limited, g.topics, func(ctx context.Context, topic string) (topicPositions, error) {
-		return w.Reader.GroupOffsets(ctx, g.onTarget, topic)
+		return w.reader.GroupOffsets(ctx, g.onTarget, topic)
 	})
-	at := began.Add(w.Clock.Since(began) / 2)
+	at := began.Add(w.clock.Since(began) / 2)
 
 	if err == nil && at.Sub(g.membersListed) >= memberInterval {
 		err = w.listMembers(limited, g, at)
@@ -336,19 +356,19 @@ func (w *OffsetWatcher) readGroup(ctx context.Context, g *observedGroup) {
 	g.readErr = err
 	if err != nil {
 		if ctx.Err() == nil {
-			w.Collector.RecordFailedRequest(driver.OpQueryLag, err)
+			w.collector.RecordFailedRequest(driver.OpQueryLag, err)
 		}
 		return
 	}
 
 	g.lastRead = at
-	w.Collector.AddOffsets(g.name, lag.Offsets{At: at, Positions: positions, Members: g.members})
+	w.collector.AddOffsets(g.name, lag.Offsets{At: at, Positions: positions, Members: g.members})
 }
 
 type topicPositions = map[driver.Queue]driver.Position
 
 func (w *OffsetWatcher) listMembers(ctx context.Context, g *observedGroup, now time.Time) error {
-	members, err := w.Reader.CountMembers(ctx, g.onTarget, g.topics.Names[0])
+	members, err := w.reader.CountMembers(ctx, g.onTarget, g.topics.Names[0])
 	if err == nil {
 		g.members = members
 		g.membersListed = now
@@ -376,7 +396,7 @@ func (w *OffsetWatcher) watched(yield func(*observedGroup, *lag.OffsetTracker) b
 	goesOn := true
 	for _, g := range w.groups {
 		if g.isWatched && goesOn {
-			w.Collector.View(func(a *accounting.Aggregator) { goesOn = yield(g, a.OffsetsOf(g.name)) })
+			w.collector.View(func(a *accounting.Aggregator) { goesOn = yield(g, a.OffsetsOf(g.name)) })
 		}
 	}
 }

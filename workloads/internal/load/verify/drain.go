@@ -26,15 +26,14 @@ const (
 // Drain decides when a run is over, once everything has been sent: when nothing has been pending for a while, or when the
 // drain's time is up.
 type Drain struct {
-	Layout       *layout.Layout
-	Clock        *clock.Run
-	Collector    *collect.Collector
-	Events       *collect.EventLog
-	DeadLetters  *observe.DeadLetterPoller
-	Offsets      *observe.OffsetWatcher
-	LossCheck    *LossCheck
-	ReadsBacklog bool // the run has a BacklogReader
-	CanReadBack  bool
+	layout       *layout.Layout
+	clock        *clock.Run
+	collector    *collect.Collector
+	events       *collect.EventLog
+	deadLetters  *observe.DeadLetterPoller
+	offsets      *observe.OffsetWatcher
+	lossCheck    *LossCheck
+	readsBacklog bool // the run has a BacklogReader
 
 	lastPending  time.Time     // by when the run had stored all its messages, if nothing is pending now
 	settledSince time.Time     // since when nothing has been pending, or zero
@@ -44,6 +43,29 @@ type Drain struct {
 	lastDelivery time.Duration // when the last delivery was noticed
 	results      int64         // of services, so far
 	lastResult   time.Duration
+}
+
+// NewDrain returns a drain that can be run once.
+func NewDrain(
+	l *layout.Layout,
+	clk *clock.Run,
+	collector *collect.Collector,
+	events *collect.EventLog,
+	deadLetters *observe.DeadLetterPoller,
+	offsets *observe.OffsetWatcher,
+	lossCheck *LossCheck,
+	readsBacklog bool,
+) *Drain {
+	return &Drain{
+		layout:       l,
+		clock:        clk,
+		collector:    collector,
+		events:       events,
+		deadLetters:  deadLetters,
+		offsets:      offsets,
+		lossCheck:    lossCheck,
+		readsBacklog: readsBacklog,
+	}
 }
 
 // Activity says who was still busy at the end of a drain.
@@ -56,14 +78,14 @@ type Activity struct {
 // Run returns when the drain is over, or the run has stopped.
 func (d *Drain) Run() Activity {
 	// The ledger cannot know that a message is pending before it has the message's send.
-	d.Collector.AwaitJournals()
-	d.lastPending = d.Clock.Now()
+	d.collector.AwaitJournals()
+	d.lastPending = d.clock.Now()
 
-	for clock.Sleep(collect.ShortRound, d.Clock.Stopped()) {
+	for clock.Sleep(collect.ShortRound, d.clock.Stopped()) {
 		if d.checkOver() {
 			return Activity{
 				WasReceiving: d.received > 0 && !d.areConsumersIdle(),
-				WasAnswering: d.results > 0 && d.Clock.Elapsed()-d.lastResult < IdleAfter,
+				WasAnswering: d.results > 0 && d.clock.Elapsed()-d.lastResult < IdleAfter,
 				Results:      d.results,
 			}
 		}
@@ -73,80 +95,80 @@ func (d *Drain) Run() Activity {
 
 // checkOver updates the state of the drain, and reports whether the drain is over.
 func (d *Drain) checkOver() bool {
-	total, pending := d.Collector.Ledger.Progress()
+	total, pending := d.collector.Ledger.Progress()
 	var work accounting.Work
-	d.Collector.View(func(a *accounting.Aggregator) { work = a.Work() })
+	d.collector.View(func(a *accounting.Aggregator) { work = a.Work() })
 	if received := total.Received + work.Results; received != d.received {
 		d.received = received
-		d.lastDelivery = d.Clock.Elapsed()
+		d.lastDelivery = d.clock.Elapsed()
 	}
 	if work.Results != d.results {
 		d.results = work.Results
-		d.lastResult = d.Clock.Elapsed()
+		d.lastResult = d.clock.Elapsed()
 	}
 
 	// Without a drain phase, the run waits only for the results of its sends.
-	if !d.Clock.HasDrain() && pending.Sends == 0 {
+	if !d.clock.HasDrain() && pending.Sends == 0 {
 		return true
 	}
 
 	// A message that awaits a retry may have become a dead letter, which no member will receive.
 	if pending.Deliveries == 0 && pending.Retries > 0 {
-		d.DeadLetters.StartRead()
+		d.deadLetters.StartRead()
 	}
 
 	isPending := pending.Sends > 0 || pending.Deliveries > 0 || pending.Retries > 0 || work.Unprocessed > 0 || work.NoResult > 0
 	if isPending {
-		d.lastPending = d.Clock.Now()
+		d.lastPending = d.clock.Now()
 	}
 
-	if isPending || !d.Offsets.HaveCaughtUp(d.lastPending) || d.mayReceiveMore() || d.awaitsDueTime() || !d.Events.Done.Load() {
+	if isPending || !d.offsets.HaveCaughtUp(d.lastPending) || d.mayReceiveMore() || d.awaitsDueTime() || !d.events.IsFinished() {
 		d.settledSince = time.Time{}
 	} else if d.settledSince.IsZero() {
-		d.settledSince = d.Clock.Timestamp()
+		d.settledSince = d.clock.Timestamp()
 	}
 	if d.hasSettled() {
-		d.LossCheck.awaitDeferred(d.timeout() - d.waited)
+		d.lossCheck.awaitDeferred(d.timeout() - d.waited)
 		return true
 	}
 
-	d.addWaitTime(d.Clock.Elapsed())
+	d.addWaitTime(d.clock.Elapsed())
 	return d.waited >= d.timeout()
 }
 
 // mayReceiveMore reports whether deliveries may come that the ledger does not expect. Only idle consumers rule that out.
 func (d *Drain) mayReceiveMore() bool {
-	plan := d.Layout.Plan
+	plan := d.layout.Plan
 	sendsOneWay := slices.ContainsFunc(plan.Producers, func(p workloads.Producer) bool { return p.OneWay })
 
 	// A service may send a second result at any time.
 	readsResults := slices.ContainsFunc(plan.Consumers, func(c workloads.Consumer) bool { return c.Match != nil })
-	expectsAll := d.ReadsBacklog || (!plan.ConsumesOnly() && !sendsOneWay && !readsResults)
+	expectsAll := d.readsBacklog || (!plan.ConsumesOnly() && !sendsOneWay && !readsResults)
 	return !expectsAll && len(plan.Consumers) > 0 && !d.areConsumersIdle()
 }
 
-func (d *Drain) areConsumersIdle() bool { return d.Clock.Elapsed()-d.lastDelivery >= IdleAfter }
+func (d *Drain) areConsumersIdle() bool { return d.clock.Elapsed()-d.lastDelivery >= IdleAfter }
 
 // awaitsDueTime reports whether a delayed message without a subscriber may not be in its topic yet, where the read-back
 // will look for it, or whether a broker may still check a transaction, and then ignore the rollback.
 func (d *Drain) awaitsDueTime() bool {
-	if d.Clock.Since(d.Collector.Ledger.LastRollbackDue()) < 0 {
+	if d.clock.Since(d.collector.Ledger.LastRollbackDue()) < 0 {
 		return true
 	}
-	return d.CanReadBack && d.Clock.Since(d.Collector.Ledger.LastUnsubscribedDue()) < timerSlack
+	return d.lossCheck.Topics.CanRead() && d.clock.Since(d.collector.Ledger.LastUnsubscribedDue()) < timerSlack
 }
 
 // hasSettled reports whether nothing has been pending for drainLinger, and no generator is still to report an earlier time.
 func (d *Drain) hasSettled() bool {
-	return !d.settledSince.IsZero() && d.Clock.Now().Sub(d.settledSince) >= drainLinger &&
-		d.Collector.Ledger.RecordedUntil(d.settledSince)
+	return !d.settledSince.IsZero() && d.clock.Now().Sub(d.settledSince) >= drainLinger &&
+		d.collector.Ledger.RecordedUntil(d.settledSince)
 }
 
 func (d *Drain) timeout() time.Duration {
-	if d.Clock.HasDrain() {
-		return d.Clock.Phases[len(d.Clock.Phases)-1].Duration
+	if d.clock.HasDrain() {
+		return d.clock.Phases[len(d.clock.Phases)-1].Duration
 	}
-	return d.Layout.MaxSendTimeout() + generator.CloseTimeout
+	return d.layout.MaxSendTimeout() + generator.CloseTimeout
 }
 
 func (d *Drain) addWaitTime(now time.Duration) {

@@ -43,7 +43,7 @@ func (c *FinalLagCheck) Run() (consumedAll []bool, unreachable bool) {
 		if g.Spec.Broadcast { // the members of a broadcast group keep their own offsets
 			continue
 		}
-		if g.Sharing.Shared.Load() {
+		if c.Sharing.IsShared(g.Index) {
 			c.Collector.Ledger.MarkShared(i)
 			continue
 		}

@@ -67,7 +67,7 @@ func (c *LossCheck) Run(ctx context.Context, outages []results.Outage) error {
 
 	// A client-only read cannot prove that a delivered message is gone, so only undelivered messages are worth one.
 	unplanned := c.unplannedOutages(outages)
-	wasDisrupted := len(c.Faults.Watched)+len(unplanned)+c.Route.Changes > 0 || c.Collector.Ledger.HasConflicts()
+	wasDisrupted := len(c.Faults.Watched())+len(unplanned) > 0 || c.Route.HasChanged() || c.Collector.Ledger.HasConflicts()
 	checksDelivered := !c.Topics.ReadsAsClient() && (wasDisrupted || hasDisappearedThreshold(c.Layout.Plan))
 	needsReadBack := c.Collector.Ledger.NeedsReadBack()
 
@@ -103,7 +103,7 @@ func (c *LossCheck) unplannedOutages(outages []results.Outage) (unplanned []*res
 		mayHaveCaused := func(f drive.WatchedFault) bool {
 			return slices.ContainsFunc(outage.Events, func(e results.OutageEvent) bool { return e.Is(&f.Fault) })
 		}
-		if outage.Clients == results.Producers && !slices.ContainsFunc(c.Faults.Watched, mayHaveCaused) {
+		if outage.Clients == results.Producers && !slices.ContainsFunc(c.Faults.Watched(), mayHaveCaused) {
 			unplanned = append(unplanned, outage)
 		}
 	}
@@ -128,7 +128,7 @@ func (c *LossCheck) readOffsetRanges(ctx context.Context) {
 	defer cancel()
 
 	for i, g := range c.Groups {
-		if g.Positions == nil || !c.Collector.Ledger.NeedsOffsetRanges(i) {
+		if !g.CanFetchPositions() || !c.Collector.Ledger.NeedsOffsetRanges(i) {
 			continue
 		}
 
@@ -201,8 +201,8 @@ func (c *LossCheck) attributeMissing(ctx context.Context, unplanned []*results.O
 
 	// The faults are in the order of their ends, so a short fault within a long fault is blamed for what was missing when
 	// the short fault ended.
-	for i := range c.Faults.Watched {
-		f := &c.Faults.Watched[i]
+	for i := range c.Faults.Watched() {
+		f := &c.Faults.Watched()[i]
 		attributeToOutagesBefore(f.AtMillis)
 		c.recordMissing(ctx, f, read.Found)
 
@@ -215,9 +215,9 @@ func (c *LossCheck) attributeMissing(ctx context.Context, unplanned []*results.O
 			continue
 		}
 
-		c.Faults.Notes = append(c.Faults.Notes, i18n.Coded("fault.missing",
+		c.Faults.AddNote(i18n.Coded("fault.missing",
 			"%d acknowledged {message was|messages were} missing after %s %s", missing, i18n.Term(f.Action), i18n.Term(f.Target)))
-		if slices.ContainsFunc(c.Faults.Watched[i+1:], isCorruption) {
+		if slices.ContainsFunc(c.Faults.Watched()[i+1:], isCorruption) {
 			f.AddNotes(i18n.Coded("fault.laterCorruption", "a later corruption may have destroyed them"))
 		}
 	}
@@ -227,8 +227,8 @@ func (c *LossCheck) attributeMissing(ctx context.Context, unplanned []*results.O
 
 // explainUnread notes with each fault why nobody knows whether messages are missing after it.
 func (c *LossCheck) explainUnread(readErr error) {
-	for i := range c.Faults.Watched {
-		f := &c.Faults.Watched[i]
+	for i := range c.Faults.Watched() {
+		f := &c.Faults.Watched()[i]
 		switch {
 		case !errors.Is(readErr, readback.ErrUnsupported):
 			f.AddNotes(i18n.Coded("readBack.failed", "the check for missing messages failed: %v", readErr))
@@ -250,7 +250,7 @@ func (c *LossCheck) attributeToOutage(ctx context.Context, o *results.Outage, fo
 	o.Missing = f.MissingCount
 
 	if missing, ok := o.Missing.Get(); ok && missing > 0 {
-		c.Faults.Notes = append(c.Faults.Notes, i18n.Coded("outage.missing",
+		c.Faults.AddNote(i18n.Coded("outage.missing",
 			"%d acknowledged {message was|messages were} missing after the outage of %s at %s", missing, o.BrokerName(),
 			i18n.Micros(o.AtMillis*1000)))
 	}
