@@ -69,7 +69,7 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	add(flows != nil, flowConclusion)
 	add(watched != nil, keepingUpConclusion)
 	add(stopped, backlogConclusion)
-	add(run.Count("", results.KindOutOfOrder).IsKnown(), orderConclusion)
+	add(run.Count("", results.KindOutOfOrder).IsKnown() && !run.Ledger.Partial, orderConclusion)
 	add((faulted || len(run.Outages) > 0) && !leads, outageConclusion)
 	add(closedLoop != nil, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)

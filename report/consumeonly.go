@@ -38,17 +38,17 @@ func consumptionRows(l locale.Language, run *results.Run) *doc.Table {
 }
 
 // gapsHeadline stands in for the lost messages of a run without producers.
-func gapsHeadline(l locale.Language, sum *results.Ledger) Headline {
+func gapsHeadline(l locale.Language, rec *results.Record) Headline {
 	h := Headline{
 		Label: l.Sprintf("Gaps"),
 		Value: l.Sprintf("not checked"),
 		Note:  l.Sprintf("needs the messages of another rmqbench run, and a group without a filter"),
 	}
 
-	if gaps, ok := sum.Gaps.Get(); ok {
-		h.Value = locale.Count(gaps)
-		h.Bad = gaps > 0
-		h.Note = l.Sprintf("among %s received", locale.Count(sum.Identified))
+	if gaps := rec.Run.Count("", results.KindGap); gaps.WasAttempted() {
+		h.Value = ledgerCell(l, rec, "", results.KindGap).Text
+		h.Bad = gaps.IsPositive()
+		h.Note = l.Sprintf("among %s received", locale.Count(rec.Run.Ledger.Identified))
 	}
 
 	return h

@@ -220,8 +220,9 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 // describeCounts returns the named counts of the ledger, each with its name. It omits most zeros.
 func describeCounts(l locale.Language, rec *results.Record, names ...string) (parts []string) {
 	for _, name := range names {
+		isOutdated := rec.Run.Ledger.Partial && !rec.Run.Count("", name).IsKnown()
 		showsZero := (name == "lost" && canLoseMessages(rec)) || (name == "acked" && !rec.Recovered)
-		if n, _ := rec.Run.Ledger.Value("", name); n > 0 || showsZero {
+		if n, _ := rec.Run.Ledger.Value("", name); (n > 0 && !isOutdated) || showsZero {
 			parts = append(parts, ledgerCount(l, name, ledgerCell(l, rec, "", name).Text))
 		}
 	}
@@ -247,7 +248,7 @@ func describeDeliveries(l locale.Language, rec *results.Record) (parts []string)
 	if skipped > 0 {
 		parts = append(parts, l.Sprintf("skipped by a rewind %s", locale.Count(skipped)))
 	}
-	if ledger.Unchecked > 0 && rec.Run.HasConsumers() {
+	if rec.Run.Count("", "unchecked").IsPositive() && rec.Run.HasConsumers() {
 		parts = append(parts, ledgerCount(l, "unchecked", locale.Count(ledger.Unchecked)))
 	}
 

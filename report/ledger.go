@@ -53,7 +53,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 
 	// If the deliveries came without offsets, no consistency check was made.
 	if sum.Sent > 0 && (sum.Received == 0 || sum.OffsetConflicts.IsKnown()) {
-		section.Tables = append(section.Tables, consistencyTable(l, &rec.Run))
+		section.Tables = append(section.Tables, consistencyTable(l, rec))
 	}
 	if len(sum.Violations) > 0 {
 		section.Tables = slices.Insert(section.Tables, 0, violationTable(l, sum.Violations))
@@ -61,14 +61,9 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	return section
 }
 
-// isLossOutdated reports whether a count is that of the lost messages in a ledger that is older than the end of its run.
-func isLossOutdated(rec *results.Record, metric string) bool {
-	return rec.Recovered && metric == results.KindLost && rec.Run.HasConsumers()
-}
-
 // hasViolations reports whether a count of the ledger is known to be above 0.
 func hasViolations(rec *results.Record, group, metric string) bool {
-	return rec.Run.Count(group, metric).IsPositive() && !isLossOutdated(rec, metric)
+	return rec.Run.Count(group, metric).IsPositive()
 }
 
 // ledgerCell formats a count of the ledger, or says why there is none.
@@ -77,12 +72,22 @@ func ledgerCell(l locale.Language, rec *results.Record, group, metric string) do
 	switch {
 	case rec.Run.NeedsAdmin(metric):
 		return doc.Plain(l.Sprintf("not measured"))
-	case isLossOutdated(rec, metric), count.WasAttempted() && !count.IsKnown():
+	case count.WasAttempted() && !count.IsKnown():
 		return doc.Plain(l.Sprintf("not known"))
 	case !count.IsKnown():
 		return doc.Plain(l.Sprintf("not checked"))
 	}
-	return doc.CountIfKnown(count)
+
+	n, _ := count.Get()
+	return doc.Count(n).WithText(formatTally(&rec.Run, n))
+}
+
+// formatTally formats a number of the ledger, which is only a lower bound if the run was killed.
+func formatTally(run *results.Run, n int64) string {
+	if run.Ledger.Partial {
+		return "≥" + locale.Count(n)
+	}
+	return locale.Count(n)
 }
 
 // ledgerRow defines a row of the ledger table. Unless always is set, it is omitted when zero.
@@ -159,7 +164,8 @@ func LedgerSoFar(l locale.Language, counts map[string]int64, groups int) doc.Tab
 }
 
 // consistencyTable lists the consistency checks. For one that was not made, it gives the prerequisites.
-func consistencyTable(l locale.Language, run *results.Run) doc.Table {
+func consistencyTable(l locale.Language, rec *results.Record) doc.Table {
+	run := &rec.Run
 	sum := &run.Ledger
 	table := doc.Table{Caption: l.Sprintf("Consistency checks"), TextColumns: 1, Head: l.Headings("", "Count", "Meaning")}
 	for _, c := range []struct{ check, name, meaning, needs string }{
@@ -176,12 +182,12 @@ func consistencyTable(l locale.Language, run *results.Run) doc.Table {
 		{results.KindDisappeared, l.Sprintf("Disappeared"), l.Sprintf("received, and in no queue after the run"),
 			l.Sprintf("needs a read-back: after faults, or with a threshold on `disappeared`")},
 	} {
-		n, isKnown := sum.Count(c.check).Get()
+		count := run.Count("", c.check)
 		if run.NeedsAdmin(c.check) {
 			table.Add(c.name, l.Sprintf("not measured"), doc.Prose(l.Sprintf("needs admin rights")))
 			continue
 		}
-		if !isKnown {
+		if !count.WasAttempted() {
 			table.Add(c.name, l.Sprintf("not checked"), doc.Prose(c.needs))
 			continue
 		}
@@ -189,7 +195,7 @@ func consistencyTable(l locale.Language, run *results.Run) doc.Table {
 			c.meaning = l.Sprintf("%s; not checked for %s", c.meaning, l.List(groups))
 		}
 
-		table.AddIf(n > 0, c.name, doc.Count(n), doc.Prose(c.meaning))
+		table.AddIf(count.IsPositive(), c.name, ledgerCell(l, rec, "", c.check), doc.Prose(c.meaning))
 	}
 
 	return table
@@ -219,7 +225,7 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	table := doc.Table{Caption: l.Sprintf("By consumer group"), TextColumns: 1, Head: l.Headings("Group", "Expected")}
 	groups := slices.DeleteFunc(slices.Clone(sum.Groups), func(g results.GroupLedger) bool { return g.Matches != nil })
 	for _, g := range groups {
-		acked := doc.Count(g.Expected).If(g.Expected >= 0) // otherwise only the broker can evaluate the group's filter
+		acked := doc.Count(g.Expected).If(g.Expected >= 0 && !sum.Partial)
 		hasWrongOffsets := g.SkippedOffsets.IsPositive() || g.BackwardSteps.IsPositive()
 		table.AddIf(hasViolations(rec, g.Name, results.KindLost) || hasWrongOffsets || g.Duplicated+g.OutOfOrder+g.NotReplayed > 0,
 			locale.Clean(g.Name), acked)

@@ -54,7 +54,7 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 
 	var load string
 	if phase, send := present.BusiestPhase(run); send != nil && run.Ledger.Sent > 0 {
-		load = l.Sprintf("%s {message|messages}, %s in the busiest phase", locale.Count(run.Ledger.Sent),
+		load = l.Sprintf("%s {message|messages}, %s in the busiest phase", formatTally(run, run.Ledger.Sent),
 			locale.Rate(present.OfferedRate(phase, send)))
 	}
 
@@ -90,7 +90,7 @@ func leadHeadlines(l locale.Language, rec *results.Record) []doc.Headline {
 
 // canLoseMessages reports whether the check for lost messages, or for gaps, applies to a run.
 func canLoseMessages(rec *results.Record) bool {
-	return rec.Run.Ledger.ConsumesOnly || isLossOutdated(rec, results.KindLost) || rec.Run.Count("", results.KindLost).WasAttempted()
+	return rec.Run.Ledger.ConsumesOnly || rec.Run.Count("", results.KindLost).WasAttempted()
 }
 
 // sendHeadlines describes the sends o of a phase, which may be nil.
@@ -153,18 +153,16 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	sum := rec.Run.Ledger
 	label := l.Sprintf("Messages lost")
 	unknown := l.Sprintf("not known")
-	headline := doc.Headline{Label: label, Value: locale.Count(sum.Lost), Bad: sum.Lost > 0 || sum.Corrupt > 0}
+	lost := ledgerCell(l, rec, "", results.KindLost)
+	headline := doc.Headline{Label: label, Value: lost.Text, Bad: sum.Lost > 0 || sum.Corrupt > 0}
 	switch {
 	case sum.ConsumesOnly:
-		return gapsHeadline(l, &sum)
+		return gapsHeadline(l, rec)
 	case rec.Recovered && sum.Sent == 0:
 		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the run ended before it saved its ledger")}
 	case rec.Recovered:
-		return doc.Headline{
-			Label: label,
-			Value: unknown,
-			Note:  l.Sprintf("the ledger was last saved some time before the run ended"),
-		}
+		headline.Note = l.Sprintf("the ledger was last saved some time before the run ended")
+		return headline
 	case len(sum.Groups) > 0 && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { return g.Expected >= 0 }):
 		return doc.Headline{
 			Label: label,

@@ -86,7 +86,7 @@ func listThresholds(l locale.Language, all []results.Threshold) string {
 func violationCounts(l locale.Language, run *results.Run) (all []string) {
 	for _, name := range run.Violations() {
 		n, _ := run.Ledger.Value("", name)
-		all = append(all, ledgerCount(l, name, locale.Count(n)))
+		all = append(all, ledgerCount(l, name, formatTally(run, n)))
 	}
 	return all
 }

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/gob"
 	"encoding/json"
+	"reflect"
 	"testing"
+
+	"github.com/tidwall/gjson"
 )
 
 func TestCountInJSON(t *testing.T) {
@@ -53,6 +56,43 @@ func TestSumOfRunsIsZeroOnlyIfAllWereChecked(t *testing.T) {
 		sum.add(&Consistency{Disappeared: c.second})
 		if sum.Disappeared != c.want {
 			t.Errorf("%v + %v = %v, want %v", c.first, c.second, sum.Disappeared, c.want)
+		}
+	}
+}
+
+func TestUncheckedCountsAreNullInJSON(t *testing.T) {
+	t.Parallel()
+
+	for _, c := range []struct {
+		name   string
+		change func(*Ledger)
+		want   string
+	}{
+		{"delivered", func(*Ledger) {}, "[9,0,0,0,null,0]"},
+		{"killed", func(l *Ledger) { l.Partial = true }, "[9,null,null,null,null,null]"},
+		{"killed without a ledger", func(l *Ledger) { *l = Ledger{Partial: true} }, "[null,null,null,null,null]"},
+		{"no consumers", func(l *Ledger) { *l = Ledger{Sent: 9, Acked: 9, Unchecked: 9} }, "[9,null,null,null,null]"},
+		{"skipped and not read back", func(l *Ledger) {
+			l.Groups[0].Skipped = 1
+			l.NotReadBack = ReadBackUnavailable
+		}, "[9,null,0,0,null,null]"},
+		{"no subscriber and a failed read-back", func(l *Ledger) {
+			l.Unchecked = 1
+			l.NotReadBack = ReadBackFailed
+		}, "[9,null,0,null,null,0]"},
+	} {
+		run := Run{Ledger: Ledger{Sent: 9, Acked: 9, Received: 9, Groups: []GroupLedger{{Name: "g", Expected: 9, Received: 9}}}}
+		c.change(&run.Ledger)
+
+		const query = "ledger.[sent,lost,duplicated,corrupt,early,groups.0.lost]"
+		body, err := json.Marshal(run)
+		if got := gjson.GetBytes(body, query).Raw; err != nil || got != c.want {
+			t.Errorf("%s: %s is %s (%v), want %s", c.name, query, got, err, c.want)
+		}
+
+		var read Run
+		if err := json.Unmarshal(body, &read); err != nil || !reflect.DeepEqual(read.Ledger, run.Ledger) {
+			t.Errorf("%s: read %+v (%v), want %+v", c.name, read.Ledger, err, run.Ledger)
 		}
 	}
 }

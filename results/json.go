@@ -29,7 +29,9 @@ func normalizeRun(run Run) Run {
 		run.Verdict.AddReasons(i18n.Coded("run.unfinished", "the run did not finish: rmqbench was killed, or is still running; "+
 			"the results up to then are kept; run it again for a complete result"))
 	}
-	run.Verdict.Result, run.Ledger.NotChecked = run.Result(), run.uncheckedCounts()
+	run.Ledger.Partial = run.Ledger.Partial || run.Finished.IsZero()
+	run.Verdict.Result = run.Result()
+	run.Ledger.NotChecked = run.uncheckedCounts()
 	return storableCopy(run)
 }
 

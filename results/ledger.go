@@ -1,6 +1,7 @@
 package results
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 
@@ -164,6 +165,10 @@ func (l *Ledger) add(o *Ledger) {
 	addCountFields(l, o)
 	l.ConsumesOnly = o.ConsumesOnly
 	l.RollbacksPending = l.RollbacksPending || o.RollbacksPending
+	l.Partial = l.Partial || o.Partial
+	if l.NotReadBack != ReadBackFailed {
+		l.NotReadBack = cmp.Or(o.NotReadBack, l.NotReadBack)
+	}
 	l.Consistency.add(&o.Consistency)
 
 	for _, g := range o.Groups {
@@ -202,7 +207,8 @@ func addCountFields[T Ledger | GroupLedger | Matches | Operation](sum, other *T)
 	}
 }
 
-// Ledger accounts for every message by the identity in its body.
+// Ledger accounts for every message by the identity in its body. In run.json, a count that was not checked is null. In Go,
+// the integer fields are tallies, whose 0 need not be a result; Run.Count returns the results.
 type Ledger struct {
 	Sent       int64       `json:"sent"`
 	Acked      int64       `json:"acked"`
@@ -253,6 +259,13 @@ type Ledger struct {
 	// rolled back. Such a message could still have become visible.
 	RollbacksPending bool `json:"rollbacksPending,omitempty"`
 
+	// Partial means that the run was killed, or is still going on. The counts are those of the last saved ledger, if there is
+	// one, and none of them is final.
+	Partial bool `json:"partial,omitempty"`
+	// NotReadBack says why the topics could not be read back: "failed" or "unavailable". It is empty if they were read, or if
+	// no count depends on that.
+	NotReadBack string `json:"notReadBack,omitempty"`
+
 	// ConsumesOnly means that the run had no producers, and has only ConsumerOnlyCounts. Identified is then the part of
 	// Received that some run of rmqbench had sent.
 	ConsumesOnly bool  `json:"consumesOnly,omitempty"`
@@ -266,6 +279,12 @@ type Ledger struct {
 	// Encode derives this list; Go code should use Run.Count.
 	NotChecked []string `json:"notChecked,omitempty"`
 }
+
+// The values of Ledger.NotReadBack.
+const (
+	ReadBackFailed      = "failed"      // the target did not serve the read
+	ReadBackUnavailable = "unavailable" // the run had no means or no right to read, or retention had deleted messages
+)
 
 // GroupLedger is the part of the ledger about one consumer group.
 type GroupLedger struct {
@@ -395,22 +414,56 @@ type Violation struct {
 // ledger has a 0 also for a check that never saw a message, or could not decide some. Whatever shows, exports or judges a
 // count must therefore get it here.
 func (r *Run) Count(group, metric string) Count {
-	n, exists := r.Ledger.Value(group, metric)
-	hasUnknownTotal := func(g GroupLedger) bool { return g.Expected < 0 }
+	l := &r.Ledger
+	n, exists := l.Value(group, metric)
 
 	switch {
-	case !exists, !r.canCount(metric):
+	case !r.canCount(metric):
 		return Count{}
-	case n > 0:
-		return Counted(n)
-	case !r.hasMessagesToCheck(group, metric):
-		return Count{}
-	case r.Ledger.Undecided(group, metric) > 0:
+	case l.Partial && exists && slices.Contains(transientCounts, metric):
 		return Count{state: undecided}
-	case metric == KindLost && slices.ContainsFunc(r.Ledger.groupsNamed(group), hasUnknownTotal):
+	case exists && n > 0:
+		return Counted(n)
+	case r.LacksReadBack(group, metric):
+		return Count{state: undecided}
+	case l.Partial && metric == KindLost && r.HasConsumers(): // the ledger may be older than the first message
+		return Count{state: undecided}
+	case !exists, !r.hasMessagesToCheck(group, metric):
+		return Count{}
+	case l.Partial, l.Undecided(group, metric) > 0:
+		return Count{state: undecided}
+	case metric == KindLost && slices.ContainsFunc(l.groupsNamed(group), func(g GroupLedger) bool { return g.Expected < 0 }):
 		return Count{state: undecided}
 	}
 	return Counted(n)
+}
+
+// transientCounts include the messages that are merely in flight, so a Partial ledger says nothing about them. Its other
+// counts are lower bounds.
+var transientCounts = []string{"unknown", "unknownReceived", "left", "leftAsPlanned", "unchecked", "notReached", CountNoResult}
+
+// LacksReadBack reports whether a count may be too low because the topics could not be read back.
+func (r *Run) LacksReadBack(group, metric string) bool {
+	l := &r.Ledger
+	if metric == KindLost {
+		// A message that a rewind has skipped is never delivered, so only the read-back can show that it is not lost.
+		hasSkipped := func(g GroupLedger) bool { return g.Skipped > 0 }
+		return l.NotReadBack != "" && slices.ContainsFunc(l.groupsNamed(group), hasSkipped)
+	}
+	if l.NotReadBack != ReadBackFailed || group != "" || !r.canCount(metric) {
+		return false
+	}
+
+	// The deliveries settle corrupt and visible, unless the consumers have not seen all that is in the topics.
+	switch metric {
+	case KindDisappeared:
+		return l.Received > 0
+	case KindCorrupt:
+		return l.Unaccounted("") > 0
+	case KindVisible:
+		return l.Unaccounted("") > 0 && l.RolledBack > 0
+	}
+	return false
 }
 
 // canCount reports whether this kind of run has a count at all.
@@ -496,7 +549,16 @@ func (l *Ledger) OutOfOrderAcrossQueues(group string) (n int64) {
 
 // groupsNamed returns the consumer group with a name, or all groups for "".
 func (l *Ledger) groupsNamed(name string) []GroupLedger {
-	return slices.DeleteFunc(slices.Clone(l.Groups), func(g GroupLedger) bool { return name != "" && g.Name != name })
+	if name == "" {
+		return l.Groups
+	}
+
+	for i := range l.Groups {
+		if l.Groups[i].Name == name {
+			return l.Groups[i : i+1]
+		}
+	}
+	return nil
 }
 
 // HasOneWaySends reports whether messages were sent without asking for a response. The ledger cannot tell if they are lost.

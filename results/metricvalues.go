@@ -53,7 +53,7 @@ func ofLatency(of func(*Operation) *Latency) accessor {
 // ofLedger reads nothing from a recovered run, whose ledger is out of date.
 var ofLedger = accessor{OfLedger, func(s metricSource) (float64, bool) {
 	n, ok := s.Run.Count(s.group, s.name).Get()
-	return float64(n), ok && !s.Recovered && (s.Run.Ledger.Sent > 0 || s.Run.Ledger.ConsumesOnly)
+	return float64(n), ok && !s.Run.Ledger.Partial && (s.Run.Ledger.Sent > 0 || s.Run.Ledger.ConsumesOnly)
 }}
 
 // ofFaults reads the median of a gap over the faults with one action.

@@ -112,7 +112,8 @@ func refineFields(definition *jsonschema.Schema, t reflect.Type) {
 		}
 
 		isNullable := field.Type.Kind() == reflect.Pointer || field.Type == reflect.TypeFor[Count]()
-		if isNullable && !omitted {
+		isTally := slices.Contains([]string{"Ledger", "GroupLedger", "Matches"}, t.Name()) && slices.Contains(countNames, name)
+		if (isNullable || isTally) && !omitted {
 			allowType(s, "null")
 		}
 	}

@@ -130,7 +130,8 @@ type DeadLetterReader interface {
 // ClockReader measures clock skew. Without it, the target's clocks are assumed to match ours.
 type ClockReader interface {
 	// Clocks compares the clock of each master with this machine's, in the order of the masters' names.
-	// After an error it still returns the clocks that it could compare.
+	// After an error it still returns the clocks that it could compare. The error wraps errors.ErrUnsupported
+	// if a master responds, but does not show its clock.
 	Clocks(ctx context.Context) ([]Clock, error)
 }
 

@@ -45,8 +45,9 @@ func run(workload string) error {
 	}
 
 	ledger := record.Run.Ledger
+	lost := record.Run.Count("", "lost") // has no number if the run could not check it
 	fmt.Printf("The driver %s sent %d messages and received %d.\n", record.Run.Driver, counted.sent.Load(), counted.received.Load())
-	fmt.Printf("The ledger has %d acknowledged, %d received and %d lost.\n", ledger.Acked, ledger.Received, ledger.Lost)
+	fmt.Printf("The ledger has %d acknowledged, %d received and %s lost.\n", ledger.Acked, ledger.Received, lost)
 	fmt.Printf("%s; the run is in %s\n", record.Run.Result(), record.Dir)
 	return nil
 }

@@ -50,6 +50,10 @@ func (a *Admin) measureClock(ctx context.Context, addr string) (best driver.Cloc
 
 	for range clockTries {
 		ahead, uncertain, err := a.measureClockOnce(ctx, addr, id)
+		_, isRefused := errors.AsType[*protocol.ResponseError](err)
+		if isRefused || errors.Is(err, errNoTime) {
+			err = errors.Join(errors.ErrUnsupported, err)
+		}
 		if err != nil {
 			return driver.Clock{}, i18n.Errorf("clock of %s: %w", addr, err)
 		}

@@ -33,6 +33,8 @@ type Evidence struct {
 	// ReadBackErr says why the target did not serve the read-back, and Expired that retention has deleted messages first.
 	ReadBackErr i18n.Message
 	Expired     bool
+	// ClockErr says why the target did not show its clocks to a run that had the means and the right to read them.
+	ClockErr i18n.Message `json:",omitzero"`
 
 	Groups []GroupEvidence // by consumer group
 	// Receiving means that messages were still arriving when the drain ended, and LongestDelay is how long the brokers may

@@ -9,7 +9,7 @@ import (
 )
 
 // Recover fills in the ledger of a run whose generator died before writing the summary. It uses the last
-// saved ledger file. Nothing counts as lost, because missing messages may have been in transit. An
+// saved ledger file. A missing message may have been in transit, so only evidence makes it lost. An
 // unreadable file is reported in rec.Problems. Recover does nothing for a run that has its summary.
 func Recover(rec *results.Record) {
 	if !rec.Recovered || rec.Run.Ledger.Sent > 0 {
@@ -26,6 +26,7 @@ func Recover(rec *results.Record) {
 	}
 
 	rec.Run.Ledger = saved.summarizeUnfinished()
+	rec.Run.Ledger.Partial = true
 	rec.LedgerAsOf = saved.savedAt
 
 	// JSON must have an empty list, not null.

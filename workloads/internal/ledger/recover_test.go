@@ -34,7 +34,7 @@ func TestRecoverLedger(t *testing.T) {
 	for count, want := range map[string]bool{"sent": false, "outOfOrder": true} {
 		r = &results.Record{Dir: dir, Recovered: true, Points: []results.Point{{Ledger: map[string]int64{count: 0}}}}
 		Recover(r)
-		if r.Run.Count("", "outOfOrder").IsKnown() != want {
+		if r.Run.Count("", "outOfOrder").WasAttempted() != want {
 			t.Errorf("with only %s in the timeline, the groups are %+v", count, r.Run.Ledger.Groups)
 		}
 	}

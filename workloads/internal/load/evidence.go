@@ -74,6 +74,9 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *analysis.Measurement
 	if verify.IsReadFailure(readErr) {
 		m.ReadBackErr = i18n.MessageOf(readErr)
 	}
+	if err := co.targetClock.Err; err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		m.ClockErr = i18n.MessageOf(err)
+	}
 
 	return m
 }

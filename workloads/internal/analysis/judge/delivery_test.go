@@ -143,7 +143,18 @@ func TestLoss(t *testing.T) {
 				w.ReadBackErr = i18n.Plain("timeout")
 			},
 			want: inconclusive,
-			says: lines{notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout"},
+			says: lines{
+				notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout",
+				"unknown corrupt == 0", "unknown disappeared == 0",
+			},
+		}, {
+			name:    "all messages are delivered, and the read-back fails",
+			happens: func(w *world) { w.ReadBackErr = i18n.Plain("timeout") },
+			want:    inconclusive,
+			says: lines{
+				"unknown disappeared == 0…make sure that all brokers can be read", "missing messages failed: timeout",
+				"proven lost == 0", "proven corrupt == 0",
+			},
 		}, {
 			name: "a rewind skips messages, which are read back", happens: skip50, want: pass,
 		}, {
@@ -156,7 +167,7 @@ func TestLoss(t *testing.T) {
 			want: inconclusive,
 			says: lines{
 				notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout", "proven audit.lost == 0",
-				"proven duplicated == 0",
+				"proven duplicated == 0", "unknown disappeared == 0",
 			},
 		}, {
 			name: "a rewind skips messages, and retention deletes them",
@@ -338,6 +349,21 @@ func TestOtherAnomalies(t *testing.T) {
 			name: "delayed messages are punctual", workload: withDelay + "thresholds: [delivery.p99 <= 1s]",
 			happens: func(w *world) { w.delayed = true },
 			want:    pass, says: lines{"proven early == 0"},
+		}, {
+			name: "the brokers fail to show their clocks", workload: withDelay,
+			happens: func(w *world) {
+				w.delayed = true
+				w.Run.Profile.Unknown = results.UnknownTiming{DelayLevels: true, Clock: true}
+				w.ClockErr = i18n.Plain("timeout")
+			},
+			want: inconclusive, says: lines{"unknown early == 0…clocks can be read", "delays were not", "clocks could not"},
+		}, {
+			name: "the ledger is that of a killed run", workload: "thresholds: [duplicated == 0]",
+			happens: func(w *world) {
+				w.Run.Ledger.Partial = true
+				w.group("billing").Duplicated = 2
+			},
+			want: fail, says: lines{"refuted duplicated == 0: at least 2", "unknown corrupt == 0: not known", "unknown lost"},
 		}, {
 			name:     "the delay table is unknown",
 			workload: withDelay + "thresholds: [early == 0, delivery.p99 <= 1s per 5s, delivery.count > 0, send.p99 <= 1s]",

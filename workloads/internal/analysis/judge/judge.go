@@ -155,6 +155,10 @@ func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
 	}
 
 	ledger := &c.Run.Ledger
+	if ledger.Partial {
+		return c.evaluatePartialCount(threshold)
+	}
+
 	count, _ := ledger.Value(threshold.Group, threshold.Metric)
 	result := newEvaluation(threshold, float64(count), FormatValue(threshold, float64(count)))
 	if moved := ledger.OutOfOrderAcrossQueues(threshold.Group); threshold.Metric == results.KindOutOfOrder && moved > 0 {
@@ -185,6 +189,21 @@ func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
 		return unknownEvaluation(threshold, actual, advice)
 	}
 	return result
+}
+
+// evaluatePartialCount evaluates a threshold on a count of a killed run, which is at best a lower bound.
+func (c *Case) evaluatePartialCount(threshold workloads.Threshold) evaluation {
+	count, isKnown := c.Run.Count(threshold.Group, threshold.Metric).Get()
+	if !isKnown {
+		return unknownEvaluation(threshold, i18n.Coded("actual.notKnown", "not known"), i18n.None)
+	}
+
+	value := float64(count)
+	actual := i18n.Coded("actual.partialCount", "at least %s", FormatValue(threshold, value))
+	if threshold.Holds(value) || !survivesInterruption(threshold, value) {
+		return unknownEvaluation(threshold, actual, i18n.None)
+	}
+	return newEvaluation(threshold, value, actual)
 }
 
 // explainUndecided adds to what a check has found how many messages it could not decide, and returns the step that would.

@@ -638,7 +638,7 @@ func TestServingAtTheEnd(t *testing.T) {
 				w.outage(results.Consumers, brokerA, 5, theEnd)
 				w.ReadBackErr = i18n.Plain("timeout")
 			},
-			want: fail, says: lines{brokerAIsDown, "the check for missing messages failed: timeout"},
+			want: fail, says: lines{brokerAIsDown, "unknown disappeared == 0", "the check for missing messages failed: timeout"},
 		}, {
 			name: "the read-back fails, but consumers wait only for the broker that the plan leaves down",
 			happens: func(w *world) {

@@ -35,6 +35,7 @@ func (m *Measurement) Conclude() {
 	run := r.Run
 	run.Verdict = results.Verdict{Status: results.Valid}
 	run.Verdict.SendsOnly = !r.Plan.ReceivesOwnMessages() && (r.CannotRead || run.Ledger.Acked == 0)
+	run.Ledger.NotReadBack = r.whyNotReadBack()
 
 	// The thresholds depend on all of these: the errors that faults excuse, the brokers that serve, and the disturbances.
 	r.excuses = r.listExcuses()
@@ -57,6 +58,17 @@ func (m *Measurement) Conclude() {
 	r.addReasons(results.Valid, slices.Concat(r.behaviorNotes(), r.timingNotes(), r.watchNotes(), r.workloadNotes(), r.Notes))
 
 	withdrawProofs(run)
+}
+
+// whyNotReadBack returns results.Ledger.NotReadBack.
+func (r *review) whyNotReadBack() string {
+	switch {
+	case !r.ReadBackErr.IsZero():
+		return results.ReadBackFailed
+	case (r.Expired || r.CannotRead) && r.countSkipped("") > 0:
+		return results.ReadBackUnavailable
+	}
+	return ""
 }
 
 // recordServing sets the run's list of the brokers that do not serve at the end.
@@ -196,6 +208,11 @@ func (r *review) evaluateThreshold(index int, threshold workloads.Threshold) eva
 		return r.evaluateLoss(threshold)
 	case threshold.Metric == results.CountNoResult:
 		return r.evaluateNoResult(threshold)
+	case r.Run.LacksReadBack(threshold.Group, threshold.Metric):
+		return r.evaluateWithoutReadBack(threshold)
+	case threshold.Metric == results.KindEarly && r.Run.CannotTellEarly() && !r.ClockErr.IsZero():
+		return unknownEvaluation(threshold, i18n.Coded("actual.notKnown", "not known"),
+			i18n.Coded("advice.readClocks", "make sure that the brokers' clocks can be read, which failed: %v", r.ClockErr))
 	}
 
 	result := r.evaluateWhole(threshold)
@@ -220,12 +237,44 @@ func (r *review) evaluateLoss(threshold workloads.Threshold) evaluation {
 		result.Advice = r.adviseOnLoss(threshold.Group)
 	}
 
-	// A message that a rewind has skipped is never delivered, so only the read-back can show that it is not lost.
-	lacksReadBack := !r.ReadBackErr.IsZero() || r.Expired || r.CannotRead
-	if skipped := r.countSkipped(threshold.Group); result.Passed && skipped > 0 && lacksReadBack {
+	if result.Passed && r.Run.LacksReadBack(threshold.Group, threshold.Metric) {
+		skipped := r.countSkipped(threshold.Group)
 		return unknownEvaluation(threshold, describeUnaccounted(result.Actual, skipped), r.adviseOnLoss(threshold.Group))
 	}
 	return result
+}
+
+// evaluateWithoutReadBack evaluates a threshold on a count that a failed read-back has left as a lower bound.
+func (r *review) evaluateWithoutReadBack(threshold workloads.Threshold) evaluation {
+	result := r.evaluateWhole(threshold)
+	if result.State() == results.Refuted && survivesInterruption(threshold, result.value) {
+		return result
+	}
+
+	actual := i18n.Coded("actual.notReadBack", "not known: the read-back failed")
+	result = unknownEvaluation(threshold, actual, r.adviseOnReadBack())
+	result.inapplicable = threshold.Metric == results.KindDisappeared && r.hasRetiredBroker()
+	return result
+}
+
+// hasRetiredBroker reports whether a broker is down at the end, and the workload wants or allows that. The delivered messages
+// of that broker are then meant to be out of reach.
+func (r *review) hasRetiredBroker() bool {
+	isDown := func(broker string) bool { return slices.Contains(r.Run.Unrecovered, broker) }
+	forbids := func(t workloads.Threshold) bool {
+		return t.Metric == results.MetricUnrecovered && !t.Holds(float64(len(r.Run.Unrecovered)))
+	}
+
+	hasBrokerDown := len(r.End.LeftDown) > 0 || slices.ContainsFunc(r.judge.listUsedBrokers(&r.End), isDown)
+	return hasBrokerDown && !slices.ContainsFunc(r.Plan.Thresholds, forbids)
+}
+
+// adviseOnReadBack returns the step that would let a failed read-back succeed.
+func (r *review) adviseOnReadBack() i18n.Message {
+	if r.judge.hasLastingFault(results.Unattributed) {
+		return adviseShorterFault()
+	}
+	return i18n.Coded("advice.readBack", "make sure that all brokers can be read after the load, which failed: %v", r.ReadBackErr)
 }
 
 // evaluateDeadLetters evaluates a threshold on dead letters. A message that may be one is also unaccounted for, so the same
@@ -320,10 +369,8 @@ func (r *review) adviseOnLoss(named string) i18n.Message {
 	switch {
 	case awaitsDeliveries && r.Receiving:
 		// The consumers were making progress, so they need only more time.
-	case r.judge.hasLastingFault(results.Unattributed):
-		return adviseShorterFault()
-	case !r.ReadBackErr.IsZero():
-		return i18n.Coded("advice.readBack", "make sure that all brokers can be read after the load, which failed: %v", r.ReadBackErr)
+	case r.judge.hasLastingFault(results.Unattributed), !r.ReadBackErr.IsZero():
+		return r.adviseOnReadBack()
 	case r.Expired:
 		return i18n.Coded("advice.retention", "let the brokers keep the messages until the run has ended")
 	case failure != nil && !r.hadFaults():

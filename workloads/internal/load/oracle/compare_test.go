@@ -115,13 +115,23 @@ func (n node) equal(name string, want any) {
 
 func (n node) between(name string, low, high float64) {
 	got, there := n.values[name]
+	mayBeNull := !there || n.isTally(name)
 	v := n.number(name)
 	slack := 1e-9 * math.Abs(v) // floating-point error
-	if low-slack <= v && v <= high+slack && (got != nil || !there) {
+	if low-slack <= v && v <= high+slack && (got != nil || mayBeNull) {
 		n.require(name, true, nil)
 	} else {
 		n.require(name, false, slices.Compact([]float64{low, high}))
 	}
+}
+
+var tallies = strings.Fields("received lost duplicated outOfOrder corrupt foreign misrouted retried replayed redelivered " +
+	"notReplayed dead early visible unknownReceived failedReceived left notReached noResult severalResults")
+
+// isTally reports whether a value is a count of the ledger in which null stands for a 0 that is no result. checkLedger checks
+// which of the two it is.
+func (n node) isTally(name string) bool {
+	return strings.HasPrefix(n.field, "ledger.") && slices.Contains(tallies, name)
 }
 
 // within is between for counts. It returns the reported count, on which later rules may build.

@@ -77,7 +77,17 @@ func (r *reference) checkLedger() {
 	} {
 		listed, _ := n.values["notChecked"].([]any)
 		n.require("notChecked", slices.Contains(listed, any(name)) != r.isMeasured(n, name), "the opposite for "+name)
+		n.require(name, (n.values[name] != nil) == r.isMeasured(n, name), "null exactly if it was not checked")
 	}
+
+	listed, _ := n.values["notChecked"].([]any)
+	for _, name := range tallies {
+		if value, exists := n.values[name]; exists {
+			n.require(name, (value == nil) == slices.Contains(listed, any(name)), "null exactly if notChecked lists it")
+		}
+	}
+	n.equal("partial", false)
+	n.require("notReadBack", n.text("notReadBack") == "" || !r.canReadBack(), "nothing")
 }
 
 // checkRollbacks checks the rolled-back messages that were delivered or read back, and that the run has waited for the
@@ -150,11 +160,13 @@ func unretried(n node) int {
 // isMeasured reports whether a count of the ledger or of one of its groups is a result: it found something, or could have.
 func (r *reference) isMeasured(n node, name string) bool {
 	switch {
-	case n.values[name] == nil:
+	case n.values[name] == nil && !n.isTally(name):
 		return false
 	case n.count(name) > 0 || slices.Contains([]string{"sent", "failed", "unknown"}, name) ||
 		slices.Contains(consistencyChecks, name):
 		return true
+	case r.lacksReadBack(n, name):
+		return false
 	case name == "lost":
 		return unaccounted(n) == 0 && !r.hasOpaqueGroup(n) && n.count("acked")+n.count("expected") > 0 && !r.isBlind()
 	case name == "dead" && unretried(n) > 0:
@@ -166,6 +178,18 @@ func (r *reference) isMeasured(n node, name string) bool {
 	}
 
 	return n.count("received") > 0 || (name == "received" && len(r.consumers) > 0)
+}
+
+// lacksReadBack reports whether a count depends on a read-back that the run could not make.
+func (r *reference) lacksReadBack(n node, name string) bool {
+	why := r.run.child("ledger").text("notReadBack")
+	switch name {
+	case "lost":
+		return why != "" && some(append(n.list("groups"), n), func(g node) bool { return g.count("skipped") > 0 })
+	case "corrupt", "visible":
+		return why == "failed" && unaccounted(n) > 0
+	}
+	return false
 }
 
 func (r *reference) hasOpaqueGroup(n node) bool {

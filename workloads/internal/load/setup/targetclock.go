@@ -15,6 +15,7 @@ import (
 // TargetClock describes how the target's clocks differ from this machine's.
 type TargetClock struct {
 	Known bool          // the clocks of all masters were read
+	Err   error         // why the clocks that were asked for could not be read
 	Ahead time.Duration // of the first master
 	// Skew is added to the delivery time of timer messages. A message that arrives up to tolerance early counts
 	// as on time.
@@ -32,6 +33,7 @@ func MeasureTargetClock(ctx context.Context, reader driver.ClockReader, log *slo
 
 	clocks, err := reader.Clocks(ctx)
 	if err != nil {
+		c.Err = err
 		log.Info("cannot read the target's clock", "error", err)
 	}
 
