@@ -164,6 +164,9 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 		text = append(text,
 			l.Sprintf("%s: the producers were not served for %s. How much of that was due to the cluster was not observed.",
 				what, gapCell(f, results.GapClient)))
+	case cluster > 0 && own == 0:
+		text = append(text, l.Sprintf("%s: the producers were not served for %s, all of it before this broker was ready again.",
+			what, gapCell(f, results.GapClient)))
 	case cluster > 0:
 		text = append(text,
 			l.Sprintf("%s: the producers were not served for %s. The cluster needed %s, mostly to %s; then the clients needed "+

@@ -43,12 +43,13 @@ const (
 
 // NodeState is the state of a node during a run.
 type NodeState struct {
-	Name   string `json:"name"`
-	Type   string `json:"type"`             // as Node.Role: broker, namesrv, controller or proxy
-	Role   string `json:"role,omitempty"`   // master, slave, controller leader or controller follower; empty: none or unknown
-	Broker string `json:"broker,omitempty"` // of which a master or a slave is a replica
-	Up     *bool  `json:"up,omitempty"`     // the process runs or, for an external node, is registered; nil: unknown
-	Fault  string `json:"fault,omitempty"`  // action of the latest fault in effect on the node; a frozen node is up
+	Name    string `json:"name"`
+	Type    string `json:"type"`              // as Node.Role: broker, namesrv, controller or proxy
+	Role    string `json:"role,omitempty"`    // master, slave, controller leader or controller follower; empty: none or unknown
+	Broker  string `json:"broker,omitempty"`  // of which a master or a slave is a replica
+	Up      *bool  `json:"up,omitempty"`      // the process runs or, for an external node, is registered; nil: unknown
+	Fault   string `json:"fault,omitempty"`   // action of the latest fault in effect on the node; a frozen node is up
+	Version string `json:"version,omitempty"` // empty until it differs from the one in Run.Nodes
 }
 
 // LedgerCounts returns the counts of the ledger so far, without the counts that the run does not measure: sent,

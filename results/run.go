@@ -344,8 +344,10 @@ type Priority struct {
 
 // Event is an event of the workload, such as a change of members, or a change of the route that the run observed.
 type Event struct {
-	AtMillis   int64  `json:"atMillis"`
-	What       string `json:"what"` // members, processing, fail, rewind, pause, churn, or a fault; observed: master, route
+	AtMillis int64 `json:"atMillis"`
+	// What is members, processing, fail, rewind, pause, churn or a fault. Observed events are master, route, down, up
+	// and version.
+	What       string `json:"what"`
 	Group      string `json:"group"`
 	Target     string `json:"target"`
 	TookMillis int64  `json:"tookMillis"` // until the event had finished

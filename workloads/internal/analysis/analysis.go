@@ -49,8 +49,7 @@ func (m *Measurement) Conclude() {
 	run := m.Run
 	run.Faults = cloneFaults(m.Faults)
 	m.Stream.Outages.Describe(run)
-	outage.Attribute(run)
-	m.Stream.Outages.DropUnusedGaps(run)
+	m.Stream.Outages.Attribute(run)
 	for i := range run.Phases {
 		backlog.Describe(&run.Phases[i], m.Curves)
 	}

@@ -7,6 +7,7 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/analysis/backlog"
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/history"
 )
@@ -51,6 +52,7 @@ func replay(rec *results.Record, amend func(*workloads.Plan)) (*Measurement, err
 	var evidence *history.Evidence
 	var events history.Events
 	var runID string
+	samples := backlog.Samples{}
 	err = history.Read(file, func(entry *history.Entry) {
 		if m.Stream == nil {
 			runID = entry.Setup.RunID
@@ -63,6 +65,9 @@ func replay(rec *results.Record, amend func(*workloads.Plan)) (*Measurement, err
 		m.Stream.Add(entry)
 		m.Stopped = max(m.Stopped, entry.At)
 		evidence = entry.Evidence
+		if rec.Recovered {
+			samples.Add(entry.Curves)
+		}
 		if entry.Event != nil {
 			events.Add(*entry.Event)
 		}
@@ -76,6 +81,7 @@ func replay(rec *results.Record, amend func(*workloads.Plan)) (*Measurement, err
 		return nil, errOtherRun
 	case rec.Recovered:
 		m.assumeKilled(events)
+		m.Curves = samples.Restore(m.Plan, run)
 	case evidence == nil:
 		return nil, i18n.Errorf("the history is truncated after %s of the run", i18n.Tenths(m.Stopped))
 	case len(evidence.Backlogs) != len(run.Phases) || len(evidence.Groups) != len(run.Ledger.Groups):

@@ -3,6 +3,8 @@ package history
 import (
 	"sort"
 	"time"
+
+	"rmqbench/results"
 )
 
 // UnknownMembers is the number of members of a group whose members cannot be seen.
@@ -29,6 +31,8 @@ type GroupCurve struct {
 	Group, Phase string
 	Samples      Curve
 	Blur         time.Duration // by how much the time of a sample may be wrong
+	// Offsets is set only in Entry.Curves, for a group that is followed through its offsets.
+	Offsets *results.OffsetReads `json:",omitzero"`
 }
 
 // Length returns the time from the first sample to the last.

@@ -22,7 +22,7 @@ type Evidence struct {
 	// HistogramBytes is the size of the log results.LogPhases, whose format does not show a truncation.
 	HistogramBytes int64
 
-	// Faults have what their probes and the read-back have found, and nothing about the workload's clients.
+	// Faults have what the read-back has found, and no gaps.
 	Faults []results.Fault
 	// MissingAfter has results.Outage.Missing of the outages that overlap no fault, by their AtMillis.
 	MissingAfter map[int64]results.Count

@@ -13,6 +13,7 @@ import (
 	"math"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/workloads"
 )
 
@@ -20,9 +21,6 @@ const (
 	// Resolution is the shortest wait that is recorded, and the time between two reports of a path.
 	// A distributed run hears from its generators no more often.
 	Resolution = 100 * time.Millisecond
-	// StallLimit separates a stall from latency. A RocketMQ broker draws the same line: it calls
-	// itself busy when a write has taken osPageCacheBusyTimeOutMills, which is 1000.
-	StallLimit = time.Second
 	// UpdateInterval is how long a span may last before it is reported without its end. It is the
 	// default interval of the timeline, which is what a killed run loses anyway.
 	UpdateInterval = time.Second
@@ -33,13 +31,16 @@ const (
 // Entry has what a run has observed since its previous entry. Most entries set few fields.
 type Entry struct {
 	// At is the time up to which the deliveries of all generators are known.
-	At       time.Duration `json:",omitzero"`
-	Setup    *Setup        `json:",omitzero"`
-	Spans    []Span        `json:",omitempty"`
-	Event    *Event        `json:",omitzero"`
-	Sends    *Interval     `json:",omitzero"`
-	Window   *WindowValue  `json:",omitzero"`
-	Evidence *Evidence     `json:",omitzero"`
+	At     time.Duration `json:",omitzero"`
+	Setup  *Setup        `json:",omitzero"`
+	Spans  []Span        `json:",omitempty"`
+	Event  *Event        `json:",omitzero"`
+	Sends  *Interval     `json:",omitzero"`
+	Window *WindowValue  `json:",omitzero"`
+	Probes *Probes       `json:",omitzero"`
+	// Curves have the latest sample of each group. They stand in for Evidence.Curves if the run is killed.
+	Curves   []GroupCurve `json:",omitempty"`
+	Evidence *Evidence    `json:",omitzero"`
 	// IsCapped says that spans are missing from here on, because the history has MaxSpans.
 	IsCapped bool `json:",omitzero"`
 }
@@ -142,16 +143,29 @@ type Span struct {
 	LastAck     time.Duration `json:",omitzero"` // of the producer by any broker, if NextProgress is Never
 }
 
+// Probes is what new clients and polls have observed around a fault. Its times count from the start of the probes.
+type Probes struct {
+	Fault      Event
+	InjectedAt time.Duration
+	Interval   time.Duration // between two probes
+	// Producer has the Waiting and Failing spans of a client that fetches the route and connects for each
+	// send. Consumer has those of a client that waits until it can read these messages.
+	Producer, Consumer []Span
+	HasRead            bool                // otherwise Consumer says nothing
+	Steps              []results.FaultStep // of the cluster
+}
+
 // EventKind says what an Event is.
 type EventKind string
 
 // The kinds of an event.
 const (
-	Fault     EventKind = "fault"    // the run has injected a fault into a node
-	NodeDown  EventKind = "down"     // a node was not running, or not registered
-	Unrouted  EventKind = "unrouted" // a broker had no writable master in the route: it was down or read-only
-	NewMaster EventKind = "master"   // the route named another master
-	GroupStep EventKind = "group"    // the plan has paused, resized or rewound a consumer group
+	Fault      EventKind = "fault"    // the run has injected a fault into a node
+	NodeDown   EventKind = "down"     // a node was not running, or not registered
+	Unrouted   EventKind = "unrouted" // a broker had no writable master in the route: it was down or read-only
+	NewMaster  EventKind = "master"   // the route named another master
+	NewVersion EventKind = "version"  // a node has returned with another version
+	GroupStep  EventKind = "group"    // the plan has paused, resized or rewound a consumer group
 )
 
 // Event is something that happened to a node or a group, whoever caused it. An event is reported
@@ -161,6 +175,7 @@ type Event struct {
 	Action  string `json:",omitzero"` // of a Fault or a GroupStep, as in the workload
 	Subject string // a node, a broker or a consumer group
 	Broker  string `json:",omitzero"` // the only broker that the event can affect, if that is known
+	Version string `json:",omitzero"` // of NewVersion
 	// IsOffPath says that no message passes through the node: it is a name server or a controller.
 	IsOffPath bool `json:",omitzero"`
 

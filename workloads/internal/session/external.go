@@ -161,7 +161,8 @@ func (t external) loadTarget(cluster profiles.Cluster) load.Target {
 		described.Faults = faultInjector{Cluster: cluster, mustRestore: true}
 	}
 	if cfg.Profile.System.HasNameServers() {
-		described.NodeStates = nodeStates(cluster, cfg.Record.Nodes, cfg.brokerResponds)
+		states := nodeStates(cluster, cfg.Record.Nodes, cfg.brokerResponds)
+		described.NodeStates = withVersions(states, cfg.Record.Nodes, cfg.fetchVersion)
 	}
 	return described
 }

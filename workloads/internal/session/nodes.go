@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -175,6 +176,49 @@ func nodeStates(
 
 		return states
 	}
+}
+
+// withVersions makes a query of nodeStates report the new version of a node that was down. fetch returns
+// "" if the node does not tell, and is then asked again. The result is not safe for concurrent use.
+func withVersions(
+	query func(context.Context) []results.NodeState, described []results.Node, fetch func(context.Context, results.Node) string,
+) func(context.Context) []results.NodeState {
+	wasDown := make([]bool, len(described))
+	changed := make([]string, len(described))
+
+	return func(ctx context.Context) []results.NodeState {
+		states := query(ctx)
+		for i, node := range described {
+			switch up := states[i].Up; {
+			case up == nil || node.Version == "":
+			case !*up:
+				wasDown[i] = true
+			case wasDown[i]:
+				version := fetch(ctx, node)
+				wasDown[i] = version == ""
+				if version != "" && version != cmp.Or(changed[i], node.Version) {
+					changed[i] = version
+				}
+			}
+			states[i].Version = changed[i]
+		}
+		return states
+	}
+}
+
+// fetchVersion returns the version of a node of RocketMQ, or "" if the node does not tell it within a second.
+func (c *Config) fetchVersion(ctx context.Context, node results.Node) string {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+
+	client := wire.NewInspector(c.Access.Admin)
+	defer client.Close()
+
+	version, err := client.Version(ctx, node.Role, node.Address)
+	if err != nil {
+		c.Log.Debug("fetching the version of a node", "node", node.Name, "error", err)
+	}
+	return version
 }
 
 // brokerResponds reports whether a broker of RocketMQ answers a query within a second, which spares the

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/internal/history"
 )
 
@@ -32,5 +33,26 @@ func TestRampIsJudgedByTheWait(t *testing.T) {
 				t.Errorf("%v s in a handler, at most %v/s: %+v, %+v", handlerSeconds, limit, group.Trend.Growth, group.Overload)
 			}
 		}
+	}
+}
+
+func TestKilledRunKeepsItsOverload(t *testing.T) {
+	t.Parallel()
+
+	samples := Samples{}
+	for second := range 20 {
+		n := float64(second)
+		sample := history.Sample{At: time.Duration(second) * time.Second, Arrived: 100 * n, Consumed: 60 * n, Backlog: 40 * n}
+		for range 2 { // offsets that have not moved give the same sample again
+			samples.Add([]history.GroupCurve{{Group: "billing", Phase: "rush", Samples: history.Curve{sample}}})
+		}
+	}
+
+	run := &results.Run{Phases: []results.Phase{{Name: "rush"}}}
+	Describe(&run.Phases[0], samples.Restore(&workloads.Plan{}, run))
+
+	group := run.Phases[0].Group("billing")
+	if !group.Trend.Grows() || group.Trend.Rate != 60 || group.Overload == nil || !group.Overload.Open {
+		t.Errorf("trend %+v, overload %+v; want a group that manages 60/s and is still falling behind", group.Trend, group.Overload)
 	}
 }

@@ -19,6 +19,18 @@ const (
 	jitter = 50 * time.Millisecond
 )
 
+// IsOverloaded reports whether the last sample of a curve is in an overload that began after a time. It
+// serves a search, which must end a step at once, and which knows the wait of a calm step and how many
+// messages will never leave.
+func IsOverloaded(curve history.Curve, since, calmWait time.Duration, stuck float64) bool {
+	now := curve[len(curve)-1]
+
+	// Among n random arrivals, a queue at its very limit reaches about √n without being overloaded.
+	chance := 2 * math.Sqrt(max(0, now.Arrived-curve.ArrivedBy(since)))
+	hasRisen := curve.Overdue(now, calmWait)-stuck > max(minRise, chance)
+	return hasRisen && curve.Overdue(now, calmWait+minRiseTime) > stuck
+}
+
 // findOverload returns the largest rise of the backlog in a phase, or nil if that is no overload. blur is as in its curve. A
 // backlog that grows throughout the phase need not reach minRiseTime, because it would in a longer phase.
 func findOverload(samples, arrivals history.Curve, blur time.Duration, grows bool) *results.Overload {

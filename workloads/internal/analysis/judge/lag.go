@@ -60,7 +60,7 @@ func (c *Case) groupValue(threshold workloads.Threshold) (value float64, ok bool
 // backlogValue returns catchUp in microseconds (+Inf if the phase was too short) or drainRate.
 func (c *Case) backlogValue(threshold workloads.Threshold) (value float64, ok bool) {
 	phase := c.findPhase(threshold.Phase)
-	if phase == nil {
+	if phase == nil || c.Run.Ledger.Partial { // a killed run has not saved its catch-ups
 		return 0, false
 	}
 

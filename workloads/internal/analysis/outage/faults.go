@@ -11,47 +11,37 @@ import (
 
 // Attribute gives each injected fault of a run the lengths and the steps of the worst outages that
 // overlap it. Faults that overlap one outage all get its length, because no client can tell them apart.
-func Attribute(run *results.Run) {
+func (f *Finder) Attribute(run *results.Run) {
 	for i := range run.Outages {
 		linkFaults(&run.Outages[i], run.Faults)
 	}
 
-	for i := range run.Faults {
-		f := &run.Faults[i]
-		if f.Action == results.Died {
-			continue
-		}
-
-		if o := addGap(run, i, results.Producers); o != nil {
-			addProducerSteps(f, o)
-		}
-		if o := addGap(run, i, results.Consumers); o != nil && !o.Open {
-			addClientStep(f, results.StepConsumed, o.EndMillis())
-		}
-		creditSlaveReads(run, f)
-
-		beganEarlier := func(o results.Outage) bool { return o.HasFault(i) && fromMillis(f.AtMillis-o.AtMillis) >= stallLimit }
-		if slices.ContainsFunc(run.Outages, beganEarlier) {
-			f.AddNotes(i18n.Coded("fault.overlap",
-				"clients were already not being served when the fault was injected: leave more time between faults"))
-		}
-	}
-}
-
-// DropUnusedGaps follows Attribute. It removes the gap of 0 from a fault after which those clients used
-// no path, because they cannot show that the fault was harmless.
-func (f *Finder) DropUnusedGaps(run *results.Run) {
 	lastUse := map[string]time.Duration{}
 	for path, inUse := range f.served {
 		lastUse[clientsOf(path)] = max(lastUse[clientsOf(path)], inUse.to)
 	}
 
-	for _, fault := range run.Faults {
-		for clients, gaps := range fault.Ranges {
-			if gaps.Paths == 0 && lastUse[clients] < fromMillis(fault.AtMillis) {
-				delete(fault.Ranges, clients)
-				delete(fault.Gap, results.LongestGapOf(clients))
-			}
+	for i := range run.Faults {
+		fault := &run.Faults[i]
+		if fault.Action == results.Died {
+			continue
+		}
+
+		f.addProbes(run, i)
+		if o := addGap(run, i, results.Producers, lastUse); o != nil {
+			addProducerSteps(fault, o)
+		}
+		if o := addGap(run, i, results.Consumers, lastUse); o != nil && !o.Open {
+			addClientStep(fault, results.StepConsumed, o.EndMillis())
+		}
+		creditSlaveReads(run, fault)
+
+		beganEarlier := func(o results.Outage) bool {
+			return o.HasFault(i) && fromMillis(fault.AtMillis-o.AtMillis) >= stallLimit
+		}
+		if slices.ContainsFunc(run.Outages, beganEarlier) {
+			fault.AddNotes(i18n.Coded("fault.overlap",
+				"clients were already not being served when the fault was injected: leave more time between faults"))
 		}
 	}
 }
@@ -74,7 +64,8 @@ func linkFaults(o *results.Outage, faults []results.Fault) {
 }
 
 // addGap sets the gap and the range of a fault for some clients, and returns their outage, or nil.
-func addGap(run *results.Run, fault int, clients string) *results.Outage {
+// Clients that used no path after the fault get neither, because they cannot show that it was harmless.
+func addGap(run *results.Run, fault int, clients string, lastUse map[string]time.Duration) *results.Outage {
 	if _, isMeasured := run.OutageTotals[clients]; !isMeasured {
 		return nil
 	}
@@ -83,6 +74,10 @@ func addGap(run *results.Run, fault int, clients string) *results.Outage {
 	o := cmp.Or(worst, new(results.Outage))
 
 	f := &run.Faults[fault]
+	if worst == nil && lastUse[clients] < fromMillis(f.AtMillis) {
+		return nil
+	}
+
 	if f.Ranges == nil {
 		f.Ranges = map[string]results.OutageRange{}
 	}

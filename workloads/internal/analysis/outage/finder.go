@@ -28,6 +28,7 @@ type Finder struct {
 	isCapped bool
 
 	events   history.Events
+	probes   []*history.Probes
 	served   map[history.Path]period
 	handlers handlers
 	// rejecting has, by broker, the series of intervals in which all sends failed. The last may go on.
@@ -64,6 +65,10 @@ func NewFinder(setup *history.Setup) *Finder {
 
 // Add reads the next entry.
 func (f *Finder) Add(entry *history.Entry) {
+	if entry.Probes != nil {
+		f.probes = append(f.probes, entry.Probes)
+	}
+
 	f.isCapped = f.isCapped || entry.IsCapped || len(f.recent)+len(f.settled)+f.handlers.size() > maxKept
 	if f.isCapped {
 		return

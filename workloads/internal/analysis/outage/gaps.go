@@ -8,7 +8,9 @@ import (
 )
 
 const (
-	stallLimit = history.StallLimit
+	// stallLimit separates a stall from latency. A RocketMQ broker draws the same line: it calls
+	// itself busy when a write has taken osPageCacheBusyTimeOutMills, which is 1000.
+	stallLimit = time.Second
 	// timerStallLimit adds two ticks of a broker's timer (timerPrecisionMs is 1000), because the broker
 	// rounds the due time to one, and dequeues the message in the next.
 	timerStallLimit = stallLimit + 2*time.Second
@@ -26,8 +28,8 @@ type gap struct {
 	isOpen bool // the client was still not served when it was last observed
 }
 
-// appendGaps appends the gaps of a span that count to out.
-func (f *Finder) appendGaps(out []gap, span *history.Span) []gap {
+// gapOf returns the time in which the path of a span had work.
+func (f *Finder) gapOf(span *history.Span) gap {
 	whole := gap{period: period{span.From, span.To}, span: span}
 	switch {
 	case span.Consumes:
@@ -42,7 +44,12 @@ func (f *Finder) appendGaps(out []gap, span *history.Span) []gap {
 		// The producer has kept trying, so it had work until it was served.
 		whole.to = span.NextProgress
 	}
+	return whole
+}
 
+// appendGaps appends the gaps of a span that count to out.
+func (f *Finder) appendGaps(out []gap, span *history.Span) []gap {
+	whole := f.gapOf(span)
 	followsFault, isAtFault := f.relateToFaults(whole)
 	limit := f.limitOf(span.Path)
 	switch {
@@ -101,7 +108,7 @@ func (f *Finder) relateToFaults(g gap) (followsFault, isAtFault bool) {
 		isOfBroker := event.Broker == "" || g.span.Broker == "" || event.Broker == g.span.Broker
 
 		switch {
-		case event.Kind == history.GroupStep, event.IsOffPath, !isOfBroker:
+		case event.Kind == history.GroupStep, event.Kind == history.NewVersion, event.IsOffPath, !isOfBroker:
 		case event.Kind == history.Unrouted && g.span.Failed == 0: // a read-only broker makes nobody wait
 		case silence.overlaps(period{event.NotBefore, event.From}):
 			followsFault = true

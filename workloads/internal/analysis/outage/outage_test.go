@@ -240,7 +240,7 @@ func TestCappedHistoryHasNoTotals(t *testing.T) {
 	f.Add(&history.Entry{IsCapped: true})
 	run := &results.Run{Faults: []results.Fault{{Action: "kill", Gap: map[string]int64{}}}}
 	f.Describe(run)
-	Attribute(run)
+	f.Attribute(run)
 	if len(run.OutageTotals)+len(run.Faults[0].Gap) > 0 {
 		t.Errorf("totals %v, gaps %v", run.OutageTotals, run.Faults[0].Gap)
 	}
@@ -295,8 +295,7 @@ func TestFaultHasOnlyItsOwnGap(t *testing.T) {
 		run.Faults = append(run.Faults, results.Fault{Action: "kill", Node: "a", AtMillis: at, Gap: map[string]int64{}})
 	}
 	f.Describe(run)
-	Attribute(run)
-	f.DropUnusedGaps(run)
+	f.Attribute(run)
 
 	var got []string
 	for _, fault := range run.Faults {

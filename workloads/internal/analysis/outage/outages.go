@@ -248,7 +248,7 @@ func (f *Finder) listEvents(silence period, began time.Duration, places []result
 	})
 
 	for _, event := range f.events {
-		if hasCurrentFault && wasOver(event) {
+		if (hasCurrentFault && wasOver(event)) || event.Kind == history.NewVersion {
 			continue
 		}
 

@@ -15,6 +15,7 @@ type lagState struct {
 	ofLedger  []*lag.Tracker                // by consumer group; nil for a group whose messages the ledger does not count
 	ofOffsets map[string]*lag.OffsetTracker // by the name in the plan
 	maxLags   map[string]map[string]int64   // by phase and group: the highest of results.Point.Lag
+	lastTake  time.Duration                 // of TakeSamples
 }
 
 func newLagState(cfg Config) lagState {
@@ -136,4 +137,27 @@ func (a *Aggregator) Curves(phase int) (all []history.GroupCurve) {
 		add(group, a.OffsetsOf(group).Curve(phase))
 	}
 	return all
+}
+
+// TakeSamples returns history.Entry.Curves. The samples of a phase get sparser as it goes on, so that a
+// day has about 300.
+func (a *Aggregator) TakeSamples() []history.GroupCurve {
+	const growth = 32
+
+	phase := a.timeline.PhaseAt(a.now)
+	if phase >= len(a.timeline.Phases) || a.now-a.lags.lastTake < (a.now-a.timeline.From(phase))/growth {
+		return nil
+	}
+	a.lags.lastTake = a.now
+
+	curves := slices.DeleteFunc(a.Curves(phase), func(c history.GroupCurve) bool { return len(c.Samples) == 0 })
+	for i, c := range curves {
+		curves[i].Samples = history.Curve{c.Samples[len(c.Samples)-1]}
+		if tracker := a.OffsetsOf(c.Group); tracker != nil {
+			var progress results.GroupProgress
+			tracker.Describe(phase, a.now-a.timeline.From(phase), &progress)
+			curves[i].Offsets = progress.Offsets
+		}
+	}
+	return curves
 }

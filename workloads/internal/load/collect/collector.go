@@ -385,7 +385,7 @@ func (c *Collector) endInterval(isLast bool) (results.Snapshot, history.Interval
 		snapshot.Point.Thresholds = c.History.Judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow)
 		c.nextThresholds = now + thresholdsInterval
 	}
-	c.History.record(history.Entry{Sends: &ended})
+	c.History.record(history.Entry{Sends: &ended, Curves: c.accounting.TakeSamples()})
 
 	if now < c.clock.LoadEnd() && !c.clock.IsStopped() {
 		c.updateInterim()
@@ -467,6 +467,11 @@ func (c *Collector) HasSendsTo(broker string) (hasSends bool) {
 // RecordEvent adds a report of an event to the history.
 func (c *Collector) RecordEvent(event history.Event) {
 	c.View(func(*accounting.Aggregator) { c.History.record(history.Entry{Event: &event}) })
+}
+
+// RecordProbes adds the observations around a fault to the history.
+func (c *Collector) RecordProbes(probes *history.Probes) {
+	c.View(func(*accounting.Aggregator) { c.History.record(history.Entry{Probes: probes}) })
 }
 
 // recordWindow adds a window that has ended to the history. The caller holds c.mu.

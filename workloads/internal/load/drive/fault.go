@@ -244,7 +244,10 @@ func (r *FaultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 		if err != nil {
 			result.AddNotes(i18n.MessageOf(err))
 		}
-		watch.AddProbeResults(&result, effect.At)
+		if probes := watch.Probes(effect.At); probes != nil {
+			probes.Fault = event
+			r.Collector.RecordProbes(probes)
+		}
 
 		// The snapshot must have every message that was acknowledged up to now; see LossCheck.recordMissing.
 		r.Collector.AwaitJournals()

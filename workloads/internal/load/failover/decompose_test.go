@@ -15,6 +15,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/analysis/judge"
 	"rmqbench/workloads/internal/analysis/outage"
+	"rmqbench/workloads/internal/history"
 )
 
 const ms = time.Millisecond
@@ -126,7 +127,6 @@ func (p *scenario) observe() *observations {
 // decompose returns the scenario's fault, with the outages that the workload's clients have in it.
 func (p *scenario) decompose(action string) results.Fault {
 	run := &results.Run{Faults: []results.Fault{{Action: action, Gap: map[string]int64{}}}}
-	p.observe().addProbeResults(&run.Faults[0], 0, p.end)
 	run.OutageTotals = map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}}
 	if resumed := min(p.learned, p.back, p.end); resumed > p.dead {
 		o := results.Outage{
@@ -138,8 +138,20 @@ func (p *scenario) decompose(action string) results.Fault {
 		run.Outages = append(run.Outages, o)
 	}
 
-	outage.Attribute(run)
+	return attribute(run, p.observe().finish(0, p.end))
+}
+
+// attribute returns the only fault of a run, as the analysis describes it.
+func attribute(run *results.Run, probes *history.Probes) results.Fault {
+	probes.Fault.Action = run.Faults[0].Action
+	finder := outage.NewFinder(&history.Setup{})
+	finder.Add(&history.Entry{Probes: probes})
+	finder.Attribute(run)
 	return run.Faults[0]
+}
+
+func runWithKill() *results.Run {
+	return &results.Run{Faults: []results.Fault{{Action: "kill", ForMillis: 10_000, Gap: map[string]int64{}}}}
 }
 
 // The gaps of scenarios with known timing must come out exactly: at the first probe or send that could see
@@ -185,7 +197,7 @@ func TestDecompose(t *testing.T) {
 				dead: 500 * ms, back: never, detected: 600 * ms, elected: 100 * ms, switched: 200 * ms, published: 300 * ms,
 				learned: 500 * ms, end: 5 * time.Second,
 			},
-			map[string]int64{"server": 1, "read": 3, "client": 0, "consume": 0},
+			map[string]int64{"server": 0, "read": 0, "client": 0, "consume": 0},
 			map[string]int64{"elected": 101, "switched": 201, "published": 301, "detected": 601},
 		},
 		"killed, and once more": {
@@ -306,8 +318,8 @@ func TestFrozenBrokerKeepsReadersWaiting(t *testing.T) {
 		s.recordProbe(0, thaw+ms, oldMaster, true, nil)
 		s.recordReadable(thaw+2*ms, 3)
 
-		if gap, _ := s.newConsumers.mainGap(3*time.Second, never); gap.length() < thaw {
-			t.Errorf("the read comes first: %t: a new consumer waits %s, want %s", readComesFirst, gap.length(), thaw)
+		if gap := attribute(runWithKill(), s.finish(0, 3*time.Second)).Gap[results.GapRead]; gap < thaw.Milliseconds() {
+			t.Errorf("the read comes first: %t: a new consumer waits %d ms, want %s", readComesFirst, gap, thaw)
 		}
 	}
 }

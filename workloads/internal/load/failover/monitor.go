@@ -1,10 +1,8 @@
-// Package failover observes a cluster from outside during a fault, and divides the fault's outage into the steps of the
-// recovery: detection, election, role switch, route update and the clients' reconnection. Package outage measures the
-// outage itself.
+// Package failover observes a cluster from outside during a fault: when new clients are served, and when the steps of
+// the recovery happen, which are detection, election, role switch and route update. Package outage draws the conclusions.
 //
 // There are two sources: probes every probeInterval, and the logs of Go nodes. Without a driver.Prober there are no steps
-// of the cluster. The result is a pure function of these observations, so tests can use scenarios with known results.
-// Durations count from the time at which the fault is due, and may be negative.
+// of the cluster. Durations count from the time at which the fault is due, and may be negative.
 //
 // A Monitor and its watches are safe for concurrent use.
 package failover
@@ -22,8 +20,8 @@ import (
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
-	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 )
 
 const stallThreshold = 500 * time.Millisecond // a longer wait is attributed to the fault
@@ -125,10 +123,10 @@ func (w *Watch) MasterPublished() bool {
 	return w.obs.published.seen
 }
 
-// AddProbeResults adds the gaps of new clients and the cluster's steps to f, whose Gap must not be nil. Call it after Stop.
-func (w *Watch) AddProbeResults(f *results.Fault, injectedAt time.Time) {
+// Probes returns what the probes have observed, without the Fault, or nil if there were none. Call it after Stop.
+func (w *Watch) Probes(injectedAt time.Time) *history.Probes {
 	w.obs.refineFromLogs(w.logs, w.broker)
-	w.obs.addProbeResults(f, injectedAt.Sub(w.obs.dueAt), w.now())
+	return w.obs.finish(injectedAt.Sub(w.obs.dueAt), w.now())
 }
 
 func (w *Watch) now() time.Duration { return w.monitor.cfg.Now().Sub(w.obs.dueAt) }

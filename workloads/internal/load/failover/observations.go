@@ -30,11 +30,12 @@ type observations struct {
 	routeWasEmpty             bool // at some time since the fault
 	switched                  transition
 	lastRejected              map[string]time.Duration // by address: when the last failed probe was sent
-	newProducers              *gapTracker              // probes, each with a route lookup and a new connection
+	newProducer               *probeClient             // probes, each with a route lookup and a new connection
 
-	newConsumers *gapTracker // served when a probe's message becomes readable
-	readable     int64       // last observed number of readable messages
-	slaveRead    transition  // a slave has served a pull while the broker had no master
+	newConsumer *probeClient  // served when a probe's message becomes readable
+	unreadSince time.Duration // when the oldest acknowledged probe since then was sent, or never
+	readable    int64         // last observed number of readable messages
+	slaveRead   transition    // a slave has served a pull while the broker had no master
 }
 
 // transition is a step of the recovery. The step happened between notBefore, which is the last poll that did not show
@@ -55,13 +56,14 @@ func newObservations(at time.Time, before time.Duration) *observations {
 	return &observations{
 		dueAt:        at,
 		nextFault:    never,
+		unreadSince:  never,
 		lastRejected: map[string]time.Duration{},
-		newProducers: newGapTracker(-before),
-		newConsumers: newGapTracker(-before),
+		newProducer:  newProbeClient(before),
+		newConsumer:  newProbeClient(before),
 	}
 }
 
-// recordNextFault records that later gaps belong to another fault. The current fault is still watched until its
+// recordNextFault records that later steps belong to another fault. The current fault is still watched until its
 // node is back.
 func (o *observations) recordNextFault(at time.Time) {
 	o.mu.Lock()
@@ -125,13 +127,13 @@ func (o *observations) recordProbe(requested, now time.Duration, addr string, ro
 	case err != nil:
 		o.lastRejected[addr] = max(requested, o.lastRejected[addr])
 		if routed {
-			o.newProducers.recordRejected(requested, now)
-			o.newConsumers.recordRejected(requested, now)
+			o.newProducer.recordFailed(requested, now)
+			o.newConsumer.recordFailed(requested, now)
 		}
 		return
 	case routed:
-		o.newProducers.recordServed(requested, requested, now)
-		o.newConsumers.recordWaiting(requested, now) // a frozen broker has kept the message from its readers too
+		o.newProducer.recordServed(requested, now)
+		o.unreadSince = min(o.unreadSince, requested) // a frozen broker has kept the message from its readers too
 	}
 
 	// Only a master accepts a message, so another replica that accepts one has switched its role.
@@ -144,15 +146,16 @@ func (o *observations) recordProbe(requested, now time.Duration, addr string, ro
 func (o *observations) recordNoMaster(now time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.newProducers.recordRejected(now, now)
-	o.newConsumers.recordRejected(now, now)
+	o.newProducer.recordFailed(now, now)
+	o.newConsumer.recordFailed(now, now)
 }
 
 func (o *observations) recordReadable(now time.Duration, newest int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if newest != o.readable { // a lower count is progress too: a new master may have started with fewer messages
-		o.newConsumers.recordServed(now, now, now)
+		o.newConsumer.recordServed(min(o.unreadSince, now), now)
+		o.unreadSince = never
 		o.readable = newest
 	}
 }
@@ -175,7 +178,7 @@ func (o *observations) hasSlaveRead() bool {
 func (o *observations) probeWait(now time.Duration) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.newProducers.currentWait(now)
+	return max(0, now-o.newProducer.failingSince)
 }
 
 // Go nodes log stable lines when a controller loses a master, when the controller elects a new master, when the new

@@ -10,7 +10,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/analysis/outage"
+	"rmqbench/workloads/internal/history"
 )
 
 // brokenCluster is a driver.Prober for a master and a slave, or two proxies, of which oldMaster is down for ten seconds.
@@ -60,8 +60,8 @@ func (c *brokenCluster) Pull(context.Context, string, string, string) error {
 	return nil
 }
 
-// probe returns a run with the fault, as the probes have seen it.
-func (c *brokenCluster) probe(t *testing.T, target Target, consumersNeedMaster bool) *results.Run {
+// probe returns what the probes see of the fault.
+func (c *brokenCluster) probe(t *testing.T, target Target, consumersNeedMaster bool) *history.Probes {
 	c.faultAt = time.Now().Add(105 * ms)
 	monitor := NewMonitor(Config{
 		Now: time.Now, Nodes: func() []profiles.Node { return nil }, Prober: c, TrackLocations: func(bool) {},
@@ -72,9 +72,7 @@ func (c *brokenCluster) probe(t *testing.T, target Target, consumersNeedMaster b
 	time.Sleep(12 * time.Second)
 	watch.Stop()
 
-	run := &results.Run{Faults: []results.Fault{{Action: "kill", ForMillis: 10_000, Gap: map[string]int64{}}}}
-	watch.AddProbeResults(&run.Faults[0], c.faultAt)
-	return run
+	return watch.Probes(c.faultAt)
 }
 
 func TestSlaveEndsTheReadGap(t *testing.T) {
@@ -99,15 +97,15 @@ func TestSlaveEndsTheReadGap(t *testing.T) {
 
 			synctest.Test(t, func(t *testing.T) {
 				cluster := &brokenCluster{slaveServes: c.slaveServes, isActing: c.isActing}
-				run := cluster.probe(t, Target{Broker: "a", Master: oldMaster, Replicas: []string{oldMaster, newMaster}}, c.needsMaster)
+				target := Target{Broker: "a", Master: oldMaster, Replicas: []string{oldMaster, newMaster}}
+				run := runWithKill()
 				run.Profile.Durability = &results.Durability{Level: c.durability}
 				run.Outages = []results.Outage{
 					{Clients: results.Consumers, Millis: c.outageMillis, Events: []results.OutageEvent{{What: "kill"}}},
 				}
 				run.OutageTotals = map[string]results.OutageTotals{results.Consumers: {}}
-				outage.Attribute(run)
 
-				f := &run.Faults[0]
+				f := attribute(run, cluster.probe(t, target, c.needsMaster))
 				readableAt := f.Step(results.StepReadable).AfterMicros / 1000
 				isShort := f.Gap[results.GapRead] < 100
 				if isShort != c.isShort || isShort != (readableAt < 100) || (len(f.Notes) > 0) != c.hasNote {
@@ -130,12 +128,12 @@ func TestOtherProxyServesNewClients(t *testing.T) {
 		}
 		roles := &profiles.Roles{Groups: []profiles.Group{{Name: "a"}}}
 
-		f := (&brokenCluster{hasProxy: true}).probe(t, targetOf(nodes[0], nodes, roles), false).Faults[0]
+		f := attribute(runWithKill(), (&brokenCluster{hasProxy: true}).probe(t, targetOf(nodes[0], nodes, roles), false))
 		if f.Gap[results.GapServer] > 100 || f.Gap[results.GapRead] > 100 || f.Step(results.StepSwitched) != nil {
 			t.Errorf("with two proxies: gaps %v, steps %v", f.Gap, f.Steps)
 		}
 
-		f = (&brokenCluster{hasProxy: true}).probe(t, targetOf(nodes[0], nodes[:1], roles), false).Faults[0]
+		f = attribute(runWithKill(), (&brokenCluster{hasProxy: true}).probe(t, targetOf(nodes[0], nodes[:1], roles), false))
 		if f.Gap[results.GapServer] < 9900 || f.Gap[results.GapRead] < 9900 {
 			t.Errorf("with one proxy: gaps %v", f.Gap)
 		}

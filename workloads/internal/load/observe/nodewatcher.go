@@ -51,8 +51,9 @@ func NewNodeWatcher(
 
 // upState says when a node was last up, and which broker it then belonged to.
 type upState struct {
-	at     time.Duration
-	broker string
+	at      time.Duration
+	broker  string
+	version string
 }
 
 // run polls until ctx ends. Nothing waits for a slow poll.
@@ -87,11 +88,14 @@ func (w *NodeWatcher) Poll(ctx context.Context) {
 		switch {
 		case node.Up == nil:
 		case *node.Up:
-			w.lastUp[node.Name] = upState{at: asked, broker: node.Broker}
+			w.lastUp[node.Name] = upState{at: asked, broker: node.Broker, version: node.Version}
 			if wasDown {
 				event.To = now
 				delete(w.down, node.Name)
 				w.recordChange(event, "up", now, i18n.Coded("node.up", "node %s is up again", node.Name))
+			}
+			if wasUp && node.Version != lastUp.version {
+				w.recordVersion(node, lastUp.at, now)
 			}
 		case wasUp && !wasDown && !w.live.HasFaultOn(node.Name) && !w.collector.IsInjecting(node.Name): // a fault is an event already
 			event = history.Event{
@@ -107,6 +111,19 @@ func (w *NodeWatcher) Poll(ctx context.Context) {
 			w.recordChange(event, string(history.NodeDown), now, i18n.Coded("node.down", "node %s is down", node.Name))
 		}
 	}
+}
+
+func (w *NodeWatcher) recordVersion(node results.NodeState, notBefore, now time.Duration) {
+	event := history.Event{
+		Kind:      history.NewVersion,
+		Subject:   node.Name,
+		Broker:    node.Broker,
+		Version:   node.Version,
+		NotBefore: notBefore,
+		From:      now,
+		To:        now,
+	}
+	w.recordChange(event, string(event.Kind), now, i18n.Coded("node.version", "node %s now runs version %s", node.Name, node.Version))
 }
 
 func (w *NodeWatcher) recordChange(event history.Event, what string, at time.Duration, text i18n.Message) {

@@ -78,7 +78,10 @@ func (r *reference) checkFaultGap(n node, clients, gap string) (worst *node) {
 	after := r.start + ms*time.Duration(n.count("atMillis")+1)
 	wereActive := some(r.sent, func(m *message) bool { return r.isAcked(m) && m.done > after })
 	if clients == "consumers" {
-		wereActive = some(r.receipts, func(d receipt) bool { return d.message != nil && r.isAcked(d.message) && d.done > after })
+		// A message is work only if it is due, and only until the run stops.
+		wereActive = some(r.receipts, func(d receipt) bool {
+			return d.message != nil && r.isAcked(d.message) && d.done > after && max(d.done, d.due, d.at) < r.stop
+		})
 	}
 	isUnknown := gaps.values[gap] == nil && !wereActive
 	gaps.require(gap, isUnknown || (gaps.values[gap] == 0.0) == measured, "0 if outages are measured")

@@ -5,14 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/workloads/internal/analysis/backlog"
 	"rmqbench/workloads/internal/history"
 )
 
 const (
-	// A queue is overloaded if its messages wait maxExtraWait longer than when it was calm, and it is busy from busyWait on.
-	maxExtraWait = 500 * time.Millisecond
-	busyWait     = 50 * time.Millisecond
-	minExcess    = 10 // messages
+	// A queue is busy if its messages wait busyWait longer than when it was calm.
+	busyWait = 50 * time.Millisecond
 	// maxCalmWait bounds what a queue is thought to need without an overload, in case even the warm-up was one.
 	maxCalmWait = 5 * time.Second
 	// timerPrecision is by how much a healthy broker may deliver a delayed message late (Java: timerPrecisionMs).
@@ -97,12 +96,7 @@ func (q *queue) learnCalm(from, to time.Duration) {
 
 // isOverloaded reports whether the queue is overloaded in a step that began at a time.
 func (q *queue) isOverloaded(began time.Duration) bool {
-	state := q.latest()
-
-	// Among n random arrivals, a queue at its very limit reaches about √n without being overloaded.
-	chance := 2 * math.Sqrt(max(0, state.Arrived-q.states.ArrivedBy(began)))
-	isLong := q.countOverdue(state, q.calmWait) > max(minExcess, chance)
-	return isLong && q.countOverdue(state, q.calmWait+maxExtraWait) > 0
+	return backlog.IsOverloaded(q.states, began, q.calmWait, q.stuck)
 }
 
 // findBusyPeriod returns the first and the last state of the busy period around a time.
