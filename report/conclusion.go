@@ -69,7 +69,7 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	add(flows != nil, flowConclusion)
 	add(watched != nil, keepingUpConclusion)
 	add(stopped, backlogConclusion)
-	add(run.Count("", results.KindOutOfOrder).IsKnown() && !run.Ledger.Partial, orderConclusion)
+	add(run.Count("", results.KindOutOfOrder).WasAttempted(), orderConclusion)
 	add((faulted || len(run.Outages) > 0) && !leads, outageConclusion)
 	add(closedLoop != nil, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)
@@ -266,7 +266,7 @@ func orderConclusion(l locale.Language, run *results.Run) Conclusion {
 		Value:    float64(run.Ledger.OutOfOrder),
 		Headlines: []Headline{{
 			Label: l.Sprintf("Order violations"),
-			Value: locale.Count(run.Ledger.OutOfOrder),
+			Value: present.Count(l, results.KindOutOfOrder, run),
 			Bad:   run.Ledger.OutOfOrder > 0,
 			Note:  l.Sprintf("per key, among %s received", locale.Count(checked)),
 		}},
@@ -291,6 +291,14 @@ func throughputConclusion(l locale.Language, run *results.Run) Conclusion {
 func latencyConclusion(l locale.Language, run *results.Run) Conclusion {
 	p, o := present.BusiestPhase(run)
 	latency, rate := sendHeadlines(l, p, o)
+
+	// A request has no send latency, because its call returns only with the reply.
+	if reply := present.Operation(p, results.OpReply); reply != nil && o != nil && o.Latency.Count == 0 {
+		o = reply
+		latency, _ = sendHeadlines(l, p, reply)
+		latency.Label = l.Sprintf("%s reply latency", "p99")
+	}
+
 	a := Conclusion{Question: QuestionLatency, Value: math.Inf(1), Headlines: []Headline{latency, rate}}
 	if o != nil && o.Latency.P99 != nil {
 		a.Value = float64(*o.Latency.P99)

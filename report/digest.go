@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
@@ -14,47 +13,67 @@ import (
 	"rmqbench/results"
 )
 
-// Summary returns at most 30 lines about a run, for a terminal. Its first word is the results.Result. footer is the
-// last lines, such as the path of the page.
+// Summary returns the summary of a run for a terminal. Its first word is the results.Result. footer is the
+// last lines, such as the path of the page. docs/reference/results.md describes its sections.
 func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	l, run := o.Lang, &rec.Run
-	digest := newDigest(run, VerdictOf(run, l), present.Conditions(l, run), o)
+	verdict := VerdictOf(run, l)
 	_, reasons := present.SplitReasons(run)
-	essential, reasons := splitEssential(reasons)
-	if run.Verdict.Status != results.Valid {
-		digest.Notes(doc.Essential, doc.Detail, mergeReasons(l, reasons)...)
-		reasons = nil
+	isCutShort := run.Verdict.Status == results.Incomplete && !run.AbortedByThreshold()
+	if (run.Result().IsRepeatable() || isCutShort) && len(reasons) > 0 { // the first reason is the cause
+		verdict.Sentence = l.Paragraph(verdict.Sentence, l.Paragraph(l.Sentences(reasons[:1])...))
+		reasons = reasons[1:]
 	}
 
-	conclusions := Conclusions(rec, l)
-	all := conclusions[0].Headlines
-	for _, a := range conclusions[1:] {
-		if a.Question != QuestionLatency { // the phases have it
-			all = append(all, a.Headlines...)
+	digest := newDigest(run, verdict, present.Conditions(l, run), o)
+	digest.Headlines(keyResults(l, rec))
+
+	checks := doc.NewThresholds(l)
+	for _, t := range present.BySeverity(present.Thresholds(run)) {
+		checks.AddThreshold(l, t, run.Verdict.Status == results.Valid, l.Message(t.Actual))
+	}
+	digest.Checks(checks)
+
+	happened := happenedTable(l, run)
+	digest.Section(happened.Caption, func(w *doc.TextWriter) { w.Table(happened.Capped(l, maxHappenings)) })
+	addFindings(digest, verdict.Result, rec)
+	addMessages(digest, rec, run)
+
+	digest.Table("", phaseRows(l, run))
+	digest.Table("", stepRows(l, run))
+	digest.Table("", watchedRows(l, run))
+
+	addNotes(digest, run, append(reasons, run.ExplainNegativeTimes()...))
+	return digest.End(footer...)
+}
+
+// keyResults returns the answers to all questions of a run.
+func keyResults(l locale.Language, rec *results.Record) (all []Headline) {
+	for i, conclusion := range Conclusions(rec, l) {
+		if i == 0 || conclusion.Question != QuestionLatency { // the phases have it
+			all = append(all, conclusion.Headlines...)
 		}
 	}
+	return all
+}
 
-	digest.Headlines(all, len(conclusions[0].Headlines))
-	digest.Notes(doc.Essential, doc.Essential, present.OutageClient(l, run))
-	thresholds, _, _ := thresholdTable(l, run)
-	digest.Thresholds(thresholds)
-	essential = slices.Concat(run.ExplainSendErrors(), run.ExplainNegativeTimes(), essential)
-	digest.Notes(doc.Essential, doc.Essential, l.Sentences(essential)...)
-	addFindings(digest, rec)
-	digest.Table(l.Noun("Phase", "Phases"), phaseRows(l, run))
-	digest.Table(l.Noun("Step of the chain", "Steps of the chain"), stepRows(l, run).Ranked(doc.Explanation))
-	digest.Table(l.Noun("Watched group", "Watched groups"), watchedRows(l, run))
-	digest.Table(l.Noun("Outage", "Outages"), outageTable(l, run).Ranked(doc.Explanation))
-	digest.Table(l.Noun("Fault", "Faults"), faultRows(l, run))
-
-	for i := range reasons { // those of a valid run need no advice here
-		reasons[i] = reasons[i].Problem()
+// addMessages adds the counts of some runs, with the errors and violations of the worst one.
+func addMessages(d *doc.Digest, worst *results.Record, runs ...*results.Run) {
+	l := d.Options.Lang
+	title := l.Sprintf("Messages")
+	if len(runs) > 1 {
+		title = l.Sprintf("Messages of all runs")
 	}
 
-	digest.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
-	digest.Block(l.Noun("Ledger", "Ledger"), true)
-	digest.Lines(doc.Always, ledgerLines(rec, o)...)
-	return digest.End(footer...)
+	details := l.Sentences(worst.Run.ExplainSendErrors())
+	if len(runs) > 1 && len(details) > 0 {
+		details[0] = l.Sprintf("Run %s: %s", locale.Clean(filepath.Base(worst.Dir)), details[0])
+	}
+
+	d.Section(title, func(w *doc.TextWriter) {
+		present.WriteMessages(w, "  ", runs...)
+		w.Bullets(details...)
+	})
 }
 
 func newDigest(run *results.Run, v Verdict, conditions doc.Conditions, o tty.Options) *doc.Digest {
@@ -70,15 +89,34 @@ func newDigest(run *results.Run, v Verdict, conditions doc.Conditions, o tty.Opt
 	}, o)
 }
 
-// splitEssential separates the notes that a summary must show: what the verdict has ignored, what the client has caused,
-// which ranges have too few clients, why no result was matched, what offsets cannot show, and what the user has to clean up.
-func splitEssential(all []i18n.Message) (essential, others []i18n.Message) {
-	codes := []string{"drill.excused", "consumerOnly.untimed", "client.behavior", "range.sparse",
-		"match.noMessages", "match.noneEqual", "watch.resolution", "watch.unread"}
-	isEssential := func(m i18n.Message) bool { return slices.Contains(codes, m.Code) || isAboutCleanup(m) }
+// methodCodes are those of the reasons that only say how to read a number, or that repeat a count. They
+// are left to the full report. A reason that is not listed is shown, so that none can be forgotten.
+var methodCodes = []string{
+	"phase.backlog", "phase.sendBacklog", "phase.max", "phase.closedLoop", "phase.fewSamples", "consumerOnly.clocks",
+	"watch.resolution", "range.sparse", "probe.someQueues", "ledger.checkFailed", "fault.privateDisks",
+	"clientOnly.notMeasured", "clientOnly.groupsUnseen", "clientOnly.membersUnseen",
+}
 
-	essential = slices.DeleteFunc(slices.Clone(all), func(m i18n.Message) bool { return !isEssential(m) })
-	return essential, slices.DeleteFunc(slices.Clone(all), isEssential)
+// addNotes adds the sections "Notes" and "Clean-up".
+func addNotes(d *doc.Digest, worst *results.Run, reasons []i18n.Message) {
+	// The clients' errors are news only if something went wrong, and no outage accounts for them.
+	needsClientErrors := worst.Result() != results.ResultPass && len(worst.Outages) == 0
+
+	var notes, cleanup []i18n.Message
+	for _, reason := range reasons {
+		switch code := reason.Problem().Code; {
+		case isAboutCleanup(reason), code == "cluster.leftovers":
+			cleanup = append(cleanup, reason)
+		case slices.Contains(methodCodes, code):
+		case code == "client.errors" && !needsClientErrors:
+		default:
+			notes = append(notes, reason)
+		}
+	}
+
+	l := d.Options.Lang
+	d.Sentences(l.Sprintf("Notes"), mergeReasons(l, notes)...)
+	d.Sentences(l.Sprintf("Clean-up"), slices.Compact(l.Sentences(cleanup))...)
 }
 
 func isAboutCleanup(m i18n.Message) bool {
@@ -90,7 +128,7 @@ func mergeReasons(l locale.Language, all []i18n.Message) (merged []string) {
 	for _, alike := range present.Group(all, func(m i18n.Message) string { return cmp.Or(reasonKind(m), m.Text) }) {
 		text := l.Paragraph(l.Sentences(alike[:1])...)
 		if len(alike) > 1 {
-			text = l.Sprintf("%d like this: %s", len(alike), text)
+			text = l.Paragraph(text, l.Sprintf("%d more {note is|notes are} of this kind.", len(alike)-1))
 		}
 		merged = append(merged, text)
 	}
@@ -140,15 +178,13 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 			table.AddIf(o.Failures() > 0, row...)
 
 			isOfPhase := func(f results.Finding) bool { return f.Phase == p.Name }
-			switch last := &table.Rows[len(table.Rows)-1]; {
-			case slices.ContainsFunc(run.Diagnosis.Findings, isOfPhase):
-				last.Rank = doc.Explanation
-			case p.Warmup:
-				last.Rank = doc.Minor
-			}
+			table.Rows[len(table.Rows)-1].Key = slices.ContainsFunc(run.Diagnosis.Findings, isOfPhase)
 		}
 	}
 
+	if len(arrivals) > 1 {
+		table.DeleteColumns(5, 6) // p95, so that a row fits into 80 columns
+	}
 	return table
 }
 
@@ -165,101 +201,6 @@ func arrivalOperations(run *results.Run) []string {
 		return []string{results.OpReceive}
 	}
 	return all[:min(len(all), 2)]
-}
-
-// faultRows has a row for each fault that labels no outage, unless the headlines say all about the only one.
-func faultRows(l locale.Language, run *results.Run) *doc.Table {
-	table := &doc.Table{TextColumns: 1, Head: l.Headings("Fault", "At", "Producers", "Consumers", "Missing")}
-	for i := range run.Faults {
-		f := &run.Faults[i]
-		if labelsOutage(run, i, results.Producers) {
-			continue
-		}
-		if bad := f.MissingCount.IsPositive() || len(f.Open) > 0 || f.Action == results.Died; bad || len(run.Faults) > 1 {
-			table.AddIf(bad, present.FaultName(l, f), doc.Millis(f.AtMillis), gapCell(f, results.GapClient),
-				gapCell(f, results.GapConsume), missingCell(l, f))
-		}
-	}
-
-	return table
-}
-
-// ledgerLines returns the counts of the ledger. It omits only zeros, so that they add up (see docs/reference/results.md).
-func ledgerLines(rec *results.Record, o tty.Options) []string {
-	l, ledger := o.Lang, &rec.Run.Ledger
-	wrapLedger := func(counts string) []string { return tty.Wrap(l.Sprintf("Ledger: %s", counts), o.Columns()) }
-	if ledger.ConsumesOnly {
-		gaps := ledgerCount(l, results.KindGap, ledgerCell(l, rec, "", results.KindGap).Text)
-		return wrapLedger(strings.Join(append(describeCounts(l, rec, "received", "duplicated", "corrupt"), gaps), " · "))
-	}
-
-	sends := strings.Join(describeCounts(l, rec, "sent", "acked", "failed", "unknown", "rolledBack"), " · ")
-	deliveries := strings.Join(describeDeliveries(l, rec), " · ")
-	if deliveries == "" {
-		return wrapLedger(sends)
-	}
-
-	lines := []string{l.Sprintf("Ledger: %s", strings.Trim(sends+" · "+deliveries, " ·"))}
-	switch {
-	case len(ledger.Groups) > 1: // each group gets its own copy, so more can be received than was sent
-		lines = append(wrapLedger(sends),
-			tty.Wrap(l.Sprintf("Deliveries, summed over %d {group|groups}: %s", len(ledger.Groups), deliveries), o.Columns())...)
-	case knowsExpected(rec) && ledger.Groups[0].Expected > ledger.Sent: // only a broadcast makes one group expect more
-		lines = append(wrapLedger(sends),
-			tty.Wrap(l.Sprintf("Deliveries, summed over the group's members: %s", deliveries), o.Columns())...)
-	case tty.Width(lines[0]) > o.Columns():
-		lines = append(wrapLedger(sends), tty.Wrap(l.Sprintf("Deliveries: %s", deliveries), o.Columns())...)
-	}
-
-	if len(rec.Run.Violations()) > 0 {
-		return present.Map(lines, func(line string) string { return o.Paint(tty.Bad, line) })
-	}
-	return lines
-}
-
-// describeCounts returns the named counts of the ledger, each with its name. It omits most zeros.
-func describeCounts(l locale.Language, rec *results.Record, names ...string) (parts []string) {
-	for _, name := range names {
-		isOutdated := rec.Run.Ledger.Partial && !rec.Run.Count("", name).IsKnown()
-		showsZero := (name == "lost" && canLoseMessages(rec)) || (name == "acked" && !rec.Recovered)
-		if n, _ := rec.Run.Ledger.Value("", name); (n > 0 && !isOutdated) || showsZero {
-			parts = append(parts, ledgerCount(l, name, ledgerCell(l, rec, "", name).Text))
-		}
-	}
-	return parts
-}
-
-// describeDeliveries returns the number of expected deliveries if that differs from the acknowledged messages, and what
-// became of them.
-func describeDeliveries(l locale.Language, rec *results.Record) (parts []string) {
-	ledger := &rec.Run.Ledger
-	expected := ledger.Unchecked
-	var skipped int64
-	for _, group := range ledger.Groups {
-		expected += group.Expected + group.Unacknowledged + group.Unretried
-		skipped += group.Skipped
-	}
-
-	if knowsExpected(rec) && expected != ledger.Acked && ledger.Acked > 0 { // without acknowledgements, nothing is expected
-		parts = append(parts, l.Lower(l.Sprintf("Expected"))+" "+locale.Count(expected))
-	}
-
-	parts = append(parts, describeCounts(l, rec, "received", "left")...)
-	if skipped > 0 {
-		parts = append(parts, l.Sprintf("skipped by a rewind %s", locale.Count(skipped)))
-	}
-	if rec.Run.Count("", "unchecked").IsPositive() && rec.Run.HasConsumers() {
-		parts = append(parts, ledgerCount(l, "unchecked", locale.Count(ledger.Unchecked)))
-	}
-
-	return append(parts, describeCounts(l, rec, "lost", "duplicated", "misrouted", "foreign")...)
-}
-
-// knowsExpected reports whether the run has consumer groups, and knows how many messages each of them should get.
-func knowsExpected(rec *results.Record) bool {
-	groups := rec.Run.Ledger.Groups
-	isUnknown := func(group results.GroupLedger) bool { return group.Expected < 0 }
-	return len(groups) > 0 && rec.Run.HasConsumers() && !rec.Recovered && !slices.ContainsFunc(groups, isUnknown)
 }
 
 // SeriesSummary is Summary for the repeated runs of one workload: at least one, of the planned number. Its verdict
@@ -292,15 +233,17 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	median := conclusions[len(conclusions)/2].Headlines[0]
 	median.Note = l.Sprintf("median run; from %s to %s", conclusions[0].Headlines[0].Value,
 		conclusions[len(conclusions)-1].Headlines[0].Value)
-	digest.Headlines([]Headline{median}, 1)
+	digest.Headlines([]Headline{median})
+	digest.Checks(seriesThresholds(l, recs, verdict.Result))
 
-	digest.Thresholds(seriesThresholds(l, recs, verdict.Result))
+	happened := happenedTable(l, &worst.Run).Capped(l, maxHappenings)
+	title := l.Sprintf("What happened in run %s", locale.Clean(filepath.Base(worst.Dir)))
+	digest.Section(title, func(w *doc.TextWriter) { w.Table(happened) })
 
-	essential, reasons := splitEssential(reasons)
-	digest.Notes(doc.Essential, doc.Essential, mergeReasons(l, append(worst.Run.ExplainSendErrors(), essential...))...)
-	addFindings(digest, recs...)
-	digest.Table(l.Noun("Run", "Runs"), runs)
-	digest.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
+	addFindings(digest, verdict.Result, recs...)
+	addMessages(digest, worst, present.RunsOf(recs)...)
+	digest.Table("", runs)
+	addNotes(digest, &worst.Run, reasons)
 	return digest.End(footer...)
 }
 
@@ -331,14 +274,14 @@ func seriesVerdict(l locale.Language, recs []*results.Record, planned int) Verdi
 	return verdict
 }
 
-// seriesThresholds has a row for each threshold. If the series is invalid or incomplete, it has only those that failed.
+// seriesThresholds has a row for each threshold. If the series is invalid or incomplete, it has none that passed.
 func seriesThresholds(l locale.Language, recs []*results.Record, result results.Result) *doc.Table {
 	table := doc.NewThresholds(l)
 	for _, t := range present.SumThresholds(recs) {
 		switch {
 		case t.Failures > 0:
 			table.AddThreshold(l, t.Threshold, true, l.Sprintf("in %d of %d {run|runs}", t.Failures, len(recs)))
-		case result.IsRepeatable():
+		case result.IsRepeatable() && t.Passed:
 		case !t.Passed:
 			isValid := t.Result() == results.ResultInconclusive
 			table.AddThreshold(l, t.Threshold, isValid, l.Sprintf("in %d of %d {run|runs}", t.Runs-t.Passes, len(recs)))

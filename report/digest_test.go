@@ -2,7 +2,6 @@ package report
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -66,19 +65,23 @@ func TestSummaryOfAPass(t *testing.T) {
 	rec := sale(2)
 	addThresholds(&rec.Run, 1, func(int) bool { return true })
 
-	want := `PASS  The threshold passed.
+	want := `PASS  The check passed.
 sale against go-single · cluster refbroker · driver wire
 
 p99 send latency   990 µs   99% were faster in the busiest phase, step-0
 Acknowledged rate  1,000/s  of 1,000/s offered in step-0 (100%)
 
-  ✓ passed  step-0.send.p99 <= 1ms  measured 2ms
+Checks
+  ✓  step-0.send.p99 <= 1ms  2ms
+
+Messages
+  1,000 sent · 1,000 acknowledged · 0 failed
+  1,000 received · 0 lost · 0 repeated deliveries
 
   Phase   Acked/s  MB/s  Errors  Send p50     p95     p99  E2E p99
   step-0    1,000     2       0    500 µs  950 µs  990 µs   990 µs
   step-1    1,000     2       0    500 µs  950 µs  990 µs   990 µs
 
-Ledger: sent 1,000 · acknowledged 1,000 · received 1,000 · lost 0
 Report: x
 `
 	if got := Summary(rec, tty.Options{}, "Report: x"); got != want {
@@ -86,7 +89,7 @@ Report: x
 	}
 }
 
-// crowded has far more of everything than a summary has room for.
+// crowded has far more of everything than a summary lists.
 func crowded(status results.Status, thresholds int, passed func(int) bool) *results.Record {
 	rec := sale(50)
 	run := &rec.Run
@@ -110,28 +113,53 @@ func TestSummaryKeepsFailures(t *testing.T) {
 	t.Parallel()
 
 	text := Summary(crowded(results.Valid, 40, func(i int) bool { return i < 37 }), tty.Options{})
-	wantAll(t, text, "FAIL step-37.send.p99 <= 1ms, step-38.", "✗ failed step-37.", "✗ failed step-39.",
-		"step-47 1,000 2 77", "4,321", "30 like this")
-
-	for name, all := range map[string]struct {
-		row string
-		n   int
-	}{"thresholds": {`(?m)^  [✓✗]`, 40}, "phases": {`(?m)^  step-`, 50}, "faults": {`(?m)^  kill`, 30}} {
-		m := regexp.MustCompile(`(?s)No room here for.*\b(\d+)\s` + name).FindStringSubmatch(text)
-		if shown := len(regexp.MustCompile(all.row).FindAllString(text, -1)); m == nil || m[1] != strconv.Itoa(all.n-shown) {
-			t.Errorf("%s: %d are shown, and %v are not:\n%s", name, shown, m, text)
-		}
+	wantAll(t, text, "FAIL The p99 send latency in step-37 was 2ms. The limit is 1 ms. 2 more checks failed.",
+		"✗ step-37.", "✗ step-39.", "✓ 28 others", "step-47 1,000 2 77", "4,321 missing", "… and 38 more", "… and 10 more")
+	if strings.Contains(text, "too few for p99") {
+		t.Errorf("the summary has a note on the method:\n%s", text)
 	}
 
-	none := func(int) bool { return false }
-	text = Summary(crowded(results.Valid, 40, none), tty.Options{}, "Details", "Report")
-	if n := strings.Count(text, "✗ step-"); n != 40 || strings.Contains(text, "with failures") {
-		t.Errorf("%d failed thresholds are named:\n%s", n, text)
+	text = Summary(crowded(results.Valid, 200, func(int) bool { return false }), tty.Options{})
+	if n := strings.Count(text, "✗  step-"); n != 200 {
+		t.Errorf("%d of 200 failed thresholds are named:\n%s", n, text)
 	}
+}
 
-	text = Summary(crowded(results.Valid, 200, none), tty.Options{})
-	left := 200 - strings.Count(text, "✗ step-")
-	wantAll(t, text, fmt.Sprintf("%d thresholds (%d with failures)", left, left))
+func TestSummaryCountsEveryRepeatedDelivery(t *testing.T) {
+	t.Parallel()
+
+	rec := sale(1)
+	rec.Run.Thresholds = []results.Threshold{{Expression: "duplicated == 0", Actual: i18n.Plain("0"), Passed: true}}
+	rec.Run.Ledger.Redelivered = 801
+	rec.Run.Ledger.Copies = 20
+	rec.Run.Ledger.Retried = 3
+
+	wantAll(t, Summary(rec, tty.Options{}), "824 repeated deliveries", "801 after a rebalance or a fault", "✓ 1 passed")
+	wantAll(t, SeriesSummary([]*results.Record{rec, rec}, 2, tty.Options{}), "1,648 repeated deliveries")
+}
+
+func TestWhatHappenedInARollingRestart(t *testing.T) {
+	t.Parallel()
+
+	rec := sale(1)
+	rec.Run.Events = []results.Event{
+		{AtMillis: 10_000, What: "route", Target: "broker-a", Result: i18n.Message{Code: "route.left"}},
+		{AtMillis: 45_000, What: "down", Target: "broker-a"},
+		{AtMillis: 66_000, What: "up", Target: "broker-a"},
+		{AtMillis: 67_000, What: "route", Target: "broker-a", Result: i18n.Message{Code: "route.joined"}},
+		{AtMillis: 3_700_000, What: "route", Target: "broker-b", Result: i18n.Message{Code: "route.left"}},
+		{AtMillis: 3_700_300, What: "down", Target: "broker-b"},
+	}
+	rec.Run.Outages = []results.Outage{{
+		Clients: results.Consumers, Group: "fulfilment", Broker: "broker-a", AtMillis: 46_000, Millis: 20_600,
+		Gaps: results.OutageRange{Paths: 7}, PathsInUse: 30,
+	}}
+
+	wantAll(t, Summary(rec, tty.Options{}), "What happened "+
+		"0:10 broker-a was out of the producers' route for 57 s "+
+		"0:45 broker-a was down for 21 s "+
+		"0:46 group fulfilment received nothing from 7 queues of broker-a for up to 20.6 s "+
+		"1:01:40 broker-b went down, and did not return Messages")
 }
 
 func TestSummaryKeepsThePhaseOfAFinding(t *testing.T) {
@@ -139,13 +167,13 @@ func TestSummaryKeepsThePhaseOfAFinding(t *testing.T) {
 
 	rec := sale(40)
 	rec.Run.Diagnosis.Findings = []results.Finding{{Where: "payment", Phase: "step-38", Cause: results.CauseFallsBehind}}
-	wantAll(t, Summary(rec, tty.Options{}), "step-38 1,000", "No room here for")
+	wantAll(t, Summary(rec, tty.Options{}), "step-38 1,000", "… and 28 more")
 }
 
 func TestVerdict(t *testing.T) {
 	t.Parallel()
 
-	lost := results.Threshold{Expression: "lost == 0"}
+	lost := results.Threshold{Expression: "lost == 0", Actual: i18n.Plain("12")}
 	slow := results.Threshold{Expression: "send.p99 <= 1ms"}
 	for _, c := range []struct {
 		status results.Status
@@ -161,7 +189,7 @@ func TestVerdict(t *testing.T) {
 		rec.Run.Thresholds = c.missed
 		rec.Run.Ledger.Lost = 12
 		v := VerdictOf(&rec.Run, locale.English)
-		if v.Result != c.want || v.Style == results.Valid || !strings.HasSuffix(v.Sentence, "Violations: lost 12.") {
+		if v.Result != c.want || v.Style == results.Valid || !strings.Contains(v.Sentence, "12 acknowledged messages were lost.") {
 			t.Errorf("%s with %v: %+v", c.status, c.missed, v)
 		}
 	}
@@ -293,7 +321,7 @@ func TestSeriesDoesNotPassWhatOneRunDidNotCheck(t *testing.T) {
 	}
 
 	if text := SeriesSummary(recs, 2, tty.Options{}); strings.Contains(text, "✓") ||
-		!strings.Contains(text, "? not proven  messages lost == 0") {
+		!strings.Contains(text, "?  no messages lost") {
 		t.Error(text)
 	}
 }
@@ -310,7 +338,8 @@ func TestOutageWithoutFault(t *testing.T) {
 	rec.Run.Outages = []results.Outage{
 		{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, Open: true},
 	}
-	wantAll(t, Summary(rec, tty.Options{}), "≥ 5.01 s broker-b, from 300 ms on", "producers broker-b – 300 ms ≥ 5.01 s –")
+	wantAll(t, Summary(rec, tty.Options{}), "≥ 5.01 s broker-b, from 300 ms on",
+		"0:00 sends to broker-b waited for ≥ 5.01 s, which lasted until the end")
 }
 
 func TestCrowdedSummaryKeepsLedgerAndEssentialNotes(t *testing.T) {
@@ -324,8 +353,8 @@ func TestCrowdedSummaryKeepsLedgerAndEssentialNotes(t *testing.T) {
 			Left: 100, Lost: 3,
 			Groups: []results.GroupLedger{{Expected: 900, Unacknowledged: 10, Received: 800, Left: 100, Lost: 3, Skipped: 7}}}
 		wantAll(t, Summary(rec, tty.Options{}), "were left out", "rmqbench cleanup",
-			"sent 1,000 · acknowledged 900 · failed 50 · unknown 30 · rolled back 20",
-			"expected 910 · received 800 · not consumed 100 · skipped by a rewind", "7 · lost 3")
+			"1,000 sent · 900 acknowledged · 50 failed · 30 without a response", "20 rolled back",
+			"800 received (10 of them unacknowledged) · 100 not consumed · 3 lost", "7 skipped")
 	}
 }
 
@@ -345,10 +374,10 @@ func TestSummaryExplainsCopiesOfMessages(t *testing.T) {
 	sum := &rec.Run.Ledger
 	sum.Received = 1200
 	sum.Groups = append(sum.Groups, results.GroupLedger{Expected: 200, Received: 200, Unordered: true})
-	wantAll(t, Summary(rec, tty.Options{Width: 200}), "Deliveries, summed over 2 groups: expected 1,200 · received 1,200")
+	wantAll(t, Summary(rec, tty.Options{Width: 200}), "1,200 received by 2 groups")
 	sum.Received = 3000
 	sum.Groups = []results.GroupLedger{{Expected: 3000, Received: 3000, Unordered: true}}
-	wantAll(t, Summary(rec, tty.Options{}), "summed over the group's members: expected 3,000")
+	wantAll(t, Summary(rec, tty.Options{}), "3,000 received by all members")
 }
 
 func TestSummaryShowsLatenessAndReplies(t *testing.T) {
@@ -373,7 +402,7 @@ func TestVerdictIsShownInFull(t *testing.T) {
 	long := strings.Repeat("a long sentence ", 24) + "ends here"
 	v := &doc.Document{Verdict: "Too few runs", Sentence: long, Reasons: []string{"one", "two", "three"}}
 	d := doc.NewDigest(v, tty.Options{})
-	d.Notes(doc.Essential, doc.Detail, long+" too")
+	d.Sentences("", long+" too")
 	wantAll(t, d.End(), long+" ·", "ends here too")
 	if open := v.OpenReasons(); len(open) != 3 {
 		t.Errorf("a page folds a single reason: %q", open)

@@ -4,27 +4,20 @@ import (
 	"fmt"
 	"slices"
 
-	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
+	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 
-// addFindings adds the findings of a run or a series to its summary, with the limitation that qualifies them. Those
-// that most runs share come first, each with the evidence of the first run that has it.
-func addFindings(d *doc.Digest, recs ...*results.Record) {
+// addFindings adds the findings of a run or a series to its summary. Those that most runs share come first, each
+// with the evidence of the first run that has it. Below a PASS, a finding takes one line.
+func addFindings(d *doc.Digest, result results.Result, recs ...*results.Record) {
 	l := d.Options.Lang
 	var all []results.Finding
-	var limitation i18n.Message
 	for _, rec := range recs {
-		own := &rec.Run.Diagnosis
-		all = append(all, own.Findings...)
-
-		// The limitation is about the stages in the brokers, which say nothing about an application's group.
-		needsStages := slices.ContainsFunc(own.Findings, func(f results.Finding) bool { return f.Cause != results.CauseFallsBehind })
-		if needsStages && limitation.IsZero() {
-			limitation = own.Limitation
-		}
+		all = append(all, rec.Run.Diagnosis.Findings...)
 	}
 
 	notes := present.Findings(l, all)
@@ -46,6 +39,36 @@ func addFindings(d *doc.Digest, recs ...*results.Record) {
 		}
 	}
 
-	d.Findings(notes)
-	d.Notes(doc.Explanation, doc.Detail, l.Sentences([]i18n.Message{limitation})...)
+	if result != results.ResultPass {
+		d.Findings(notes)
+		return
+	}
+
+	d.Section(l.Sprintf("Findings (the report has the evidence)"), func(w *doc.TextWriter) {
+		for _, f := range all[:len(notes)] {
+			w.Paragraph(briefFinding(l, f, d.Options.Columns()-2), "  ")
+		}
+	})
+}
+
+// briefFinding returns the place and the statement of a finding or, if those do not fit into a width, its symptom.
+func briefFinding(l locale.Language, f results.Finding, width int) string {
+	place := present.FindingPlace(l, f)
+	line := l.Sprintf("%s: %s", place, l.Message(f.What))
+
+	symptom := map[results.Symptom]string{
+		results.SymptomFailingSends:  l.Sprintf("some sends failed"),
+		results.SymptomSlowSends:     l.Sprintf("sends were slow"),
+		results.SymptomStalls:        l.Sprintf("some sends stalled"),
+		results.SymptomNoSends:       l.Sprintf("it stopped getting sends"),
+		results.SymptomSlowDelivery:  l.Sprintf("deliveries were slow"),
+		results.SymptomEarlyDelivery: l.Sprintf("messages arrived early"),
+	}[f.Symptom]
+	switch {
+	case tty.Width(line) <= width || symptom == "":
+		return line
+	case f.Phase == "":
+		return l.Sprintf("%s: %s", place, symptom)
+	}
+	return l.Sprintf("%s: in phase %s, %s", place, locale.Clean(f.Phase), symptom)
 }

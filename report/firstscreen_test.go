@@ -88,7 +88,7 @@ func TestEveryFormatHasTheConditions(t *testing.T) {
 	}
 
 	wantAll(t, Line(rec, wide), "warning: Java was not warmed up")
-	if lines := strings.Split(Summary(rec, wide), "\n"); !strings.HasPrefix(lines[1], "Warning: "+warning) {
-		t.Errorf("the verdict is followed by %q", lines[1])
+	if lines := strings.Split(Summary(rec, wide), "\n"); !strings.HasPrefix(lines[2], "Warning: "+warning) {
+		t.Errorf("the verdict and the title are followed by %q", lines[2])
 	}
 }

@@ -31,19 +31,19 @@ func TestSummaryOfRanges(t *testing.T) {
 			r.Outages[1].Events = nil
 			r.Outages[1].Places[0].Queues = []int{2}
 		},
-		"broker-a-1 down": func(r *results.Run) { r.Outages[0].Events = []results.OutageEvent{{What: "down", Node: "broker-a-1"}} },
+		"broker-a-1 went down": func(r *results.Run) { r.Events = []results.Event{{What: "down", Target: "broker-a-1"}} },
 		"shortest 1.20 s; kill": func(r *results.Run) { // the longest outage began after that of a new client
 			for _, part := range results.GapParts[:clusterParts] {
 				r.Faults[0].Gap[part] = 0
 			}
 		},
-		"those of Apache's Java client (rocketmq-client 5.3.3, remoting).": func(r *results.Run) {
+		"Apache's Java client (rocketmq-client 5.3.3, remoting)": func(r *results.Run) {
 			r.Driver = "client-java"
 			r.Client = "rocketmq-client 5.3.3"
 			r.Protocol = "remoting"
 		},
-		"those of Apache's Go client.":     func(r *results.Run) { r.Driver = "client-go" },
-		"does not predict an application.": func(r *results.Run) { r.Driver = "wire" },
+		"Apache's Go client":              func(r *results.Run) { r.Driver = "client-go" },
+		"does not predict an application": func(r *results.Run) { r.Driver = "wire" },
 	} {
 		if got := summaryWith(t, edit); !strings.Contains(got, want) {
 			t.Errorf("no %q in:\n%s", want, got)

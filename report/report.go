@@ -155,8 +155,8 @@ func newDocument(g runReport) *doc.Document {
 		document.Summary = ""
 	}
 
-	document.Add(thresholdsSection(l, document.Thresholds), phasesSection(l, rec), outagesSection(l, run), faultsSection(l, run),
-		eventsSection(l, run),
+	document.Add(happenedSection(l, run), thresholdsSection(l, document.Thresholds), phasesSection(l, rec),
+		outagesSection(l, run), faultsSection(l, run), eventsSection(l, run),
 		breakdownSection(l, &run.Diagnosis),
 		rejectionsSection(l, run), keepingUpSection(l, run), catchUpSection(l, run),
 		replySection(l, rec), deliverySection(g), endToEndSection(l, rec),

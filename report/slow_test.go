@@ -28,13 +28,13 @@ func TestSummaryFits(t *testing.T) {
 				}
 
 				for _, text := range []string{Summary(rec, o, footer), SeriesSummary(series, len(series), o, footer)} {
-					height := 0
-					for line := range strings.Lines(text) {
-						height += 1 + max(0, tty.Width(strings.TrimSuffix(line, "\n"))-1)/o.Width
+					width := 0
+					for line := range strings.Lines(strings.TrimSuffix(text, footer+"\n")) {
+						width = max(width, tty.Width(strings.TrimSuffix(line, "\n")))
 					}
 					first := strings.Fields(regexp.MustCompile("\x1b.*?m").ReplaceAllString(text, ""))[0]
-					if height > 30 || first != string(rec.Run.Result()) || !strings.HasSuffix(text, footer+"\n") {
-						t.Errorf("%s, %+v: %d lines:\n%s", status, o, height, text)
+					if width > o.Width || first != string(rec.Run.Result()) || !strings.HasSuffix(text, footer+"\n") {
+						t.Errorf("%s, %+v: %d columns:\n%s", status, o, width, text)
 					}
 				}
 			}

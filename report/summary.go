@@ -25,16 +25,16 @@ func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence
 	case results.ResultFail:
 		return t, describeFailures(l, run), true
 	case results.ResultIncomplete:
-		return t, l.Sprintf("The thresholds were not evaluated, because the run did not finish."), false
+		return t, l.Sprintf("A run that did not finish proves none of its checks."), false
 	case results.ResultInvalid:
-		return t, l.Sprintf("An invalid run proves none of its thresholds."), false
+		return t, l.Sprintf("An invalid run proves none of its checks."), false
 	case results.ResultInconclusive:
 		return t, describeUnknowns(l, run), false
 	}
 	if len(all) == 1 {
-		return t, l.Sprintf("The threshold passed."), false
+		return t, l.Sprintf("The check passed."), false
 	}
-	return t, l.Sprintf("All %d {threshold|thresholds} passed.", len(all)), false
+	return t, l.Sprintf("All %d {check|checks} passed.", len(all)), false
 }
 
 // thresholdsSection lists all thresholds on the HTML page, whose header shows only the failures.
@@ -73,6 +73,14 @@ func digestFacts(l locale.Language, run *results.Run) []doc.Fact {
 	}
 
 	facts := []doc.Fact{{l.Sprintf("Cluster"), system}, {l.Sprintf("Driver"), locale.Clean(run.DriverLabel())}}
+
+	// The client decides most of an outage.
+	if present.ReportsOutages(run) && run.Driver == "wire" {
+		facts[1].Value = l.Sprintf("%s, which does not predict an application", facts[1].Value)
+	} else if present.ReportsOutages(run) {
+		facts[1] = doc.Fact{"", present.ClientName(l, run)}
+	}
+
 	if d := run.Profile.Durability; d != nil {
 		facts = append(facts, doc.Fact{l.Sprintf("Durability"), present.DurabilityLevel(l, d)})
 	}

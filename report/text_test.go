@@ -160,7 +160,7 @@ func TestThresholdsOfAnIncompleteRun(t *testing.T) {
 		{Expression: "send.p99 <= 50ms", Passed: true}, {Expression: "lost == 0", Open: true},
 	}}
 	got, sentence, failed := thresholdTable(locale.English, run)
-	if failed || len(got.BadRows()) > 0 || !strings.Contains(sentence, "not evaluated") ||
+	if failed || len(got.BadRows()) > 0 || !strings.Contains(sentence, "proves none") ||
 		got.Rows[0].Cells[0].Text != "? not proven" {
 		t.Errorf("%s %+v", sentence, got.Rows)
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
@@ -16,7 +15,7 @@ type Verdict struct {
 	Result   results.Result
 	Style    results.Status // colour, and class in a page: green only for a PASS without violations
 	Mark     string         // a symbol, so that colour is not the only cue
-	Sentence string         // why; it names the ledger's violations
+	Sentence string         // why, in whole sentences
 }
 
 // VerdictOf returns the verdict on a run.
@@ -33,6 +32,9 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 			verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("It is not known whether messages were lost."))
 		}
 
+		if run.Count("", results.KindOutOfOrder) == results.Counted(0) {
+			verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("The messages of each key arrived in order."))
+		}
 		if run.Verdict.SendsOnly {
 			verdict.Sentence = l.Paragraph(present.SendsOnly(l), verdict.Sentence)
 		}
@@ -47,9 +49,10 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 		verdict.Sentence = l.Sprintf("The run did not finish: these results cover what was measured until it stopped.")
 	}
 
-	if found := violationCounts(l, run); len(found) > 0 {
-		verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("Violations: %s.", strings.Join(found, ", ")))
+	if found := describeViolations(l, run); len(found) > 0 {
+		verdict.Sentence = l.Paragraph(verdict.Sentence, l.Paragraph(found...))
 		if verdict.Result == results.ResultPass {
+			verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("The workload's checks allow that."))
 			verdict.Style = doc.StatusWarning
 			verdict.Mark = "!"
 		}
@@ -58,35 +61,54 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	return verdict
 }
 
-// describeFailures names the refuted checks of a run.
+// describeFailures describes the gravest of the refuted checks of a run, and counts the others.
 func describeFailures(l locale.Language, run *results.Run) string {
-	sentences := []string{l.Sprintf("%s failed.", listThresholds(l, present.BySeverity(run.MissedThresholds())))}
+	failed := present.BySeverity(run.MissedThresholds())
+	sentences := []string{locale.DescribeFailure(l, failed[0])}
+	if isSumOfGroups(run, failed[0]) {
+		sentences = append(sentences, l.Sprintf("A message counts once for each group."))
+	}
+	if others := len(failed) - 1; others > 0 {
+		sentences = append(sentences, l.Sprintf("%d more {check|checks} failed.", others))
+	}
+
 	if run.AbortedByThreshold() {
 		sentences = append(sentences, l.Sprintf("The run was stopped early: these results cover what was measured until then."))
 	}
 	return l.Paragraph(sentences...)
 }
 
-// describeUnknowns names the checks that a run could not prove, and the step that would settle the first of them.
+// isSumOfGroups reports whether several consumer groups have added to the count that a threshold limits.
+func isSumOfGroups(run *results.Run, t results.Threshold) bool {
+	metric := locale.ThresholdMetric(t)
+	name := metric.Names()[0]
+	if !metric.Has(results.ByGroup) || !strings.HasPrefix(t.Expression, name) {
+		return false
+	}
+
+	hasNone := func(g results.GroupLedger) bool { return !run.Count(g.Name, name).IsPositive() }
+	return len(slices.DeleteFunc(slices.Clone(run.Ledger.Groups), hasNone)) > 1
+}
+
+// describeUnknowns describes the first check that a run could not prove and has advice for, and counts the others.
 func describeUnknowns(l locale.Language, run *results.Run) string {
 	unknown := run.UnknownThresholds()
-	sentences := []string{l.Sprintf("Not proven: %s.", listThresholds(l, unknown))}
+	first := max(0, slices.IndexFunc(unknown, func(t results.Threshold) bool { return !t.Advice.IsZero() }))
 
-	if i := slices.IndexFunc(unknown, func(t results.Threshold) bool { return !t.Advice.IsZero() }); i >= 0 {
-		sentences = append(sentences, l.Sentences([]i18n.Message{unknown[i].Advice})...)
+	doubt := present.Doubt(l, unknown[first])
+	if others := len(unknown) - 1; others > 0 {
+		return l.Paragraph(doubt, l.Sprintf("%d more {check is|checks are} not proven.", others))
 	}
-	return l.Paragraph(sentences...)
+	return doubt
 }
 
-func listThresholds(l locale.Language, all []results.Threshold) string {
-	return present.AbridgedList(l, present.Map(all, func(t results.Threshold) string { return locale.ThresholdName(l, t) }))
-}
-
-// violationCounts returns each of the run's violations with its count: "lost 12".
-func violationCounts(l locale.Language, run *results.Run) (all []string) {
+// describeViolations returns a sentence for each kind of violation that a run has, and that no failed check counts.
+func describeViolations(l locale.Language, run *results.Run) (all []string) {
 	for _, name := range run.Violations() {
-		n, _ := run.Ledger.Value("", name)
-		all = append(all, ledgerCount(l, name, formatTally(run, n)))
+		isOnCount := func(t results.Threshold) bool { return slices.Contains(locale.ThresholdMetric(t).Names(), name) }
+		if !slices.ContainsFunc(run.MissedThresholds(), isOnCount) {
+			all = append(all, locale.DescribeCount(l, name, present.Count(l, name, run)))
+		}
 	}
 	return all
 }

@@ -17,12 +17,12 @@ func TestFirstLine(t *testing.T) {
 
 	for want, edit := range map[string]func(*results.Run){
 		"PASS  Passed for sends only": func(r *results.Run) { r.Verdict.SendsOnly = true },
-		"INCONCLUSIVE  Not proven: lost == 0. Lengthen the drain.": func(r *results.Run) {
+		"INCONCLUSIVE  The run could not prove the check `lost == 0` (not known). Lengthen the drain.": func(r *results.Run) {
 			r.Thresholds[1] = results.Threshold{
 				Expression: "lost == 0", Actual: i18n.Plain("not known"), Open: true, Advice: i18n.Plain("lengthen the drain"),
 			}
 		},
-		"FAIL  lost == 0 and rush.send.p99 <= 50ms failed.": func(r *results.Run) {
+		"FAIL  3 acknowledged messages were lost. The limit is 0. 1 more check failed.": func(r *results.Run) {
 			r.Thresholds[0].Passed = false
 			r.Thresholds[1] = results.Threshold{Expression: "lost == 0", Actual: i18n.Plain("3")}
 		},
@@ -33,7 +33,6 @@ func TestFirstLine(t *testing.T) {
 		edit(&rec.Run)
 		screen := tty.Options{Width: 120}
 		summary := Summary(rec, screen)
-		t.Log("\n" + summary)
 		if !strings.HasPrefix(summary, want) {
 			t.Errorf("the summary does not begin with %q", want)
 		}
@@ -41,7 +40,7 @@ func TestFirstLine(t *testing.T) {
 		word, why, _ := strings.Cut(strings.TrimSuffix(want, "."), "  ")
 		markdown := strings.NewReplacer(`\`, "", "&lt;", "<").Replace(Markdown(rec, locale.English))
 		for _, text := range []string{summary, Line(rec, screen), Text(rec, screen), markdown} {
-			showsPass := strings.Contains(text, "✓ passed")
+			showsPass := strings.Contains(text, "✓")
 			if !strings.Contains(text, word) || !strings.Contains(text, why) || (showsPass && rec.Run.Verdict.Status != results.Valid) {
 				t.Errorf("want %q in\n%s", want, text)
 			}

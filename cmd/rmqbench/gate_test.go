@@ -192,8 +192,8 @@ func TestGateInActions(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, errs.String())
 	}
 	if !strings.Contains(out.String(),
-		"::error title=Regression of w::The threshold lost == 0 failed: it was 3, "+
-			"and passed in 0 of 5 runs.") {
+		"::error title=Regression of w::3 acknowledged messages were lost. The limit is 0. "+
+			"That check failed in 5 of 5 runs.") {
 		t.Errorf("no annotation in\n%s", out.String())
 	}
 

@@ -59,7 +59,7 @@ func newRun(s *state) *cobra.Command {
 			"  rmqbench run flashsale.yaml --profile java-single --driver wire\n" +
 			"  rmqbench run my.yaml --namesrv 10.0.0.1:9876\n" +
 			"  rmqbench run my.yaml --namesrv 10.0.0.1:9876 --set accessKey=bench --set tls=true\n" +
-			"  rmqbench run steady.yaml --set broker.flushDiskType=SYNC_FLUSH --repeat 3\n" +
+			"  rmqbench run steady.yaml --driver wire --set broker.flushDiskType=SYNC_FLUSH --repeat 3\n" +
 			"  rmqbench run failover.yaml --profile go-controller --repeat 10 --out failover --resume\n" +
 			"  rmqbench run flashsale.yaml --dry-run\n" +
 			"  rmqbench run my.yaml --namesrv rocketmq-namesrv:9876 --on kubernetes --image IMAGE --generators 8",

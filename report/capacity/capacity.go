@@ -15,19 +15,15 @@ import (
 	"rmqbench/results"
 )
 
-// Summary returns at most 30 lines about a capacity search, for a terminal. They end with footer.
+// Summary returns the summary of a capacity search for a terminal. It ends with footer.
 func Summary(c *results.Capacity, o tty.Options, footer ...string) string {
 	v := newDocument(o.Lang, c)
 	digest := doc.NewDigest(v, o)
-	digest.Headlines(v.Headlines, len(v.Headlines))
-	digest.Notes(doc.Essential, doc.Essential, v.Reasons...)
+	digest.Headlines(v.Headlines)
+	digest.Sentences("", v.Reasons...)
 
 	if plan := planSection(o.Lang, c); plan != nil {
-		t := &doc.Table{TextColumns: 1, Head: []string{plan.Title}}
-		for _, n := range plan.Notes {
-			t.Add(n.Title)
-		}
-		digest.Table(locale.Noun{Singular: plan.Title, Plural: plan.Title}, t)
+		digest.Sentences(plan.Title, present.Map(plan.Notes, func(n doc.Note) string { return n.Title })...)
 	}
 
 	return digest.End(footer...)

@@ -206,10 +206,6 @@ func TestPageOfEveryOutcome(t *testing.T) {
 					t.Errorf("the page has %q", absent)
 				}
 			}
-
-			if summary := Summary(c, tty.Options{}); strings.Count(summary, "\n") > doc.DigestLines {
-				t.Errorf("the summary is too long:\n%s", summary)
-			}
 		})
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"rmqbench/results/stats"
 )
 
-// Summary returns at most 30 lines about the comparison, for a terminal. They begin with result, unless that is
-// empty, and end with footer.
+// Summary returns the summary of the comparison for a terminal. It begins with result, unless that is
+// empty, and ends with footer.
 func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...string) string {
 	page := c.newDocument()
 	if result != "" && string(result) != page.Verdict {
@@ -25,19 +25,33 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 	page.Facts = page.Facts[1:] // the title names the base
 
 	digest := doc.NewDigest(page, o)
-	digest.Headlines(page.Headlines, 1)
-	digest.Notes(doc.Essential, doc.Essential, c.describeClients())
-	digest.Thresholds(page.Thresholds)
+	digest.Headlines(page.Headlines)
+	digest.Checks(page.Thresholds)
+
+	digest.Section(c.l.Sprintf("Messages of all runs"), c.writeMessages)
 
 	first := page.Sections[0]
-	if len(c.variants) < manyVariants && first.ID != "matrix" { // more curves hide each other, and their tables need the lines
+	if len(c.variants) < manyVariants && first.ID != "matrix" { // more curves hide each other
 		c.plotPercentiles(digest)
 	}
 	c.addMainTables(digest, first)
 
-	digest.Notes(doc.Failure, doc.Failure, slices.Concat([]string{page.Summary}, c.describeWorseMetrics(), c.blockers)...)
-	digest.Notes(doc.Essential, doc.Detail, c.warnings...)
+	notes := slices.Concat([]string{page.Summary}, c.describeWorseMetrics(), c.blockers, c.warnings)
+	digest.Sentences(c.l.Sprintf("Notes"), append(notes, c.describeClients())...)
 	return digest.End(footer...)
+}
+
+// writeMessages writes the counts of each variant or, if there are many variants, their sum.
+func (c *Comparison) writeMessages(w *doc.TextWriter) {
+	if len(c.variants) >= manyVariants {
+		present.WriteMessages(w, "  ", runsOf(c.allRuns())...)
+		return
+	}
+
+	for _, v := range c.variants {
+		w.Paragraph(v.label, "  ")
+		present.WriteMessages(w, "    ", runsOf(v.runs)...)
+	}
 }
 
 // leadWithResult puts the verdict on the runs in front of the conclusion of the comparison.
@@ -45,11 +59,24 @@ func (c *Comparison) leadWithResult(page *doc.Document, result results.Result) {
 	page.Sentence = c.l.Sprintf("%s: %s", page.Verdict, page.Sentence)
 	page.Verdict = string(result)
 
-	if result == results.ResultFail {
+	if result == results.ResultFail && page.Status != results.Invalid { // otherwise the page leads with the harm already
 		page.Status = results.Invalid
+		page.Sentence = c.l.Paragraph(append(c.describeFailure(), page.Sentence)...)
 	} else if result != results.ResultPass && page.Status != results.Invalid { // the colour that VerdictOf gives it
 		page.Status = doc.StatusWarning
 	}
+}
+
+// describeFailure returns the gravest failure of the first run that has one, if there is such a run.
+func (c *Comparison) describeFailure() []string {
+	for _, v := range c.variants {
+		for _, run := range runsOf(v.runs) {
+			if failed := present.BySeverity(run.MissedThresholds()); len(failed) > 0 {
+				return []string{c.l.Sprintf("A run of %s failed.", v.label), locale.DescribeFailure(c.l, failed[0])}
+			}
+		}
+	}
+	return nil
 }
 
 // addMainTables adds the short form of the page's first section.
@@ -65,11 +92,11 @@ func (c *Comparison) addMainTables(digest *doc.Digest, first doc.Section) {
 
 		table := c.metricsTable("", busiest)
 		table.Head[0] = cmp.Or(table.Head[0], locale.Clean(c.busiestPhase().Name))
-		digest.Table(c.l.Noun("Metric", "Metrics"), &table)
+		digest.Table("", &table)
 	case len(first.Tables) > 0:
-		digest.Table(c.l.Noun("Row", "Rows"), &first.Tables[0])
+		digest.Table("", &first.Tables[0])
 		if first.ID == "matrix" {
-			digest.Table(c.l.Noun("Variant", "Variants"), c.sendLatencyTable())
+			digest.Table("", c.sendLatencyTable())
 		}
 	}
 }
@@ -165,8 +192,7 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 	}
 	lines = append(lines, tty.Wrap(c.l.Sprintf("%s · * several", strings.Join(legend, " · ")), d.Options.Columns())...)
 
-	d.Block(c.l.Noun("Plot", "Plots"), true)
-	d.Lines(doc.Essential, lines...)
+	d.Section("", func(w *doc.TextWriter) { w.Line(strings.Join(lines, "\n")) })
 }
 
 // plotDot is a point of a percentile curve in a plot of characters.

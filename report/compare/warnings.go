@@ -138,7 +138,7 @@ func (c *Comparison) warnUnprovenChecks() (out []string) {
 	all := runsOf(c.allRuns())
 	if i := slices.IndexFunc(all, isInconclusive); i >= 0 {
 		doubt := present.Doubt(c.l, all[i].UnknownThresholds()[0])
-		out = append(out, c.l.Sprintf("Inconclusive in %s: %s.", c.listRunsWhere(isInconclusive), doubt))
+		out = append(out, c.l.Sprintf("In %s: %s", c.listRunsWhere(isInconclusive), doubt))
 	}
 
 	if where := c.listRunsWhere(func(r *results.Run) bool { return r.Verdict.SendsOnly }); where != "" {
@@ -374,26 +374,35 @@ func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
 	return c.l.List(parts)
 }
 
-// failedThresholdTable says in which runs each threshold failed. It returns nil if none did.
+// failedThresholdTable says in which runs each threshold failed, or else was not proven by a valid run, with the
+// first such value. It returns nil if there is no such threshold.
 func (c *Comparison) failedThresholdTable() *doc.Table {
-	t := doc.NewThresholds(c.l)
-	var known []string
-	for _, g := range c.allRuns() {
-		for _, missed := range g.Run.MissedThresholds() {
-			if text := missed.Expression; !slices.Contains(known, text) {
-				known = append(known, text)
-				where := c.listRunsWhere(func(r *results.Run) bool {
-					return slices.ContainsFunc(r.MissedThresholds(), func(t results.Threshold) bool { return t.Expression == text })
-				})
-				t.AddThreshold(c.l, missed, true, where)
+	unproven := func(r *results.Run) []results.Threshold {
+		if r.Verdict.Status != results.Valid {
+			return nil
+		}
+		return r.UnknownThresholds()
+	}
+
+	table := doc.NewThresholds(c.l)
+	isListed := map[string]bool{}
+	for _, thresholdsOf := range []func(*results.Run) []results.Threshold{(*results.Run).MissedThresholds, unproven} {
+		for _, t := range slices.Concat(present.Map(runsOf(c.allRuns()), thresholdsOf)...) {
+			if isListed[t.Expression] {
+				continue
 			}
+			isListed[t.Expression] = true
+
+			isSame := func(other results.Threshold) bool { return other.Expression == t.Expression }
+			where := c.listRunsWhere(func(r *results.Run) bool { return slices.ContainsFunc(thresholdsOf(r), isSame) })
+			table.AddThreshold(c.l, t, true, c.l.Sprintf("%s (%s)", where, c.l.Message(t.Actual)))
 		}
 	}
 
-	if len(known) == 0 {
+	if len(table.Rows) == 0 {
 		return nil
 	}
-	return t
+	return table
 }
 
 // listRunsWhere lists the runs that satisfy a predicate: "1 of 4 runs of a and 4 of 4 runs of b", or "" if none

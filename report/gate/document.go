@@ -20,26 +20,28 @@ import (
 	"rmqbench/results/stats"
 )
 
-// Text returns at most 30 lines about the decision, for a terminal.
+// Text returns the summary of the decision for a terminal.
 func (g *Gate) Text(o tty.Options) string {
 	v := g.newDocument(false)
 	digest := doc.NewDigest(v, o)
-	digest.Headlines(v.Headlines, len(v.Headlines))
-	digest.Thresholds(v.Thresholds)
+	digest.Headlines(v.Headlines)
+	digest.Checks(v.Thresholds)
+	digest.Section(g.l.Sprintf("Messages of all runs"), func(w *doc.TextWriter) {
+		present.WriteMessages(w, "  ", present.RunsOf(g.judged)...)
+		w.Bullets(g.explainSendErrors()...)
+	})
 
 	var notes []string
 	for _, s := range v.Sections {
 		for _, t := range s.Tables {
 			t.DeleteColumns(4, 6) // the interval and the runs, for which a line has no room
-			digest.Table(g.l.Noun("Metric", "Metrics"), &t)
+			digest.Table(s.Title, &t)
 		}
 		notes = append(notes, s.Caveats...)
 	}
 
-	digest.Notes(doc.Essential, doc.Essential, g.explainSendErrors()...)
-	digest.Notes(doc.Essential, doc.Failure,
-		slices.DeleteFunc(g.describeMissingEvidence(g.l), func(s string) bool { return s == v.Sentence })...)
-	digest.Notes(doc.Failure, doc.Detail, notes...) // a changed setting often explains all the rows above
+	missing := slices.DeleteFunc(g.describeMissingEvidence(g.l), func(s string) bool { return s == v.Sentence })
+	digest.Sentences(g.l.Sprintf("Notes"), append(missing, notes...)...)
 	return digest.End()
 }
 
@@ -522,17 +524,14 @@ func (g *Gate) isTooNoisy() bool {
 // describeThreshold says why a threshold did not pass.
 func describeThreshold(l locale.Language, t present.ThresholdSum) string {
 	if t.Result() != results.ResultFail {
-		return l.Sprintf("%s.", present.Doubt(l, t.Threshold))
+		return present.Doubt(l, t.Threshold)
 	}
 
-	s := l.Sprintf("The threshold %s failed: it was %s", locale.ThresholdName(l, t.Threshold), l.Message(t.Actual))
-	if t.ByGenerator {
-		s = l.Sprintf("%s, because the generator disturbed the run", s)
-	}
+	failure := locale.DescribeFailure(l, t.Threshold)
 	if t.Runs > 1 {
-		return l.Sprintf("%s, and passed in %s of %s {run|runs}.", s, formatCount(t.Passes), formatCount(t.Runs))
+		return l.Paragraph(failure, l.Sprintf("That check failed in %d of %d runs.", t.Failures, t.Runs))
 	}
-	return l.Sprintf("%s.", s)
+	return failure
 }
 
 func (m *metric) describeChange(l locale.Language) string {

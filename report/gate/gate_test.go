@@ -142,21 +142,21 @@ func TestGateDecides(t *testing.T) {
 		{"slower than is allowed here", seriesOfRuns(t, 6, 1.5, nil), base, Options{MinEffect: 0.9}, results.ResultPass, nil, ""},
 		{"thresholds alone", seriesOfRuns(t, 1, 9, nil), nil, Options{}, results.ResultPass, nil, "There was no baseline"},
 		{"one lost message in one run", seriesOfRuns(t, 6, 1, miss(0, 1)), nil, Options{}, results.ResultFail, nil,
-			"The threshold lost == 0 failed"},
+			"messages were lost. The limit is 0."},
 		{"one slow run", seriesOfRuns(t, 6, 1, miss(1, 1)), nil, Options{}, results.ResultFail, nil, "passed in 5 of 6 runs"},
 		{"half of the runs slow", seriesOfRuns(t, 6, 1, miss(1, 3)), nil, Options{}, results.ResultFail, nil,
-			"rush.send.p99 <= 50ms failed"},
+			"The limit is 50 ms. That check failed in 3 of 6 runs."},
 		{"one run", seriesOfRuns(t, 1, 9, nil), base, Options{}, results.ResultInconclusive, nil,
 			"1 run against 6 of the baseline cannot show a regression, however large: make 4 runs"},
 		{"one run and a missed threshold", seriesOfRuns(t, 1, 9, miss(0, 1)), base, Options{}, results.ResultFail, nil, "lost == 0"},
 		{"a regression beside an invalid run", seriesOfRuns(t, 6, 9, status(results.Invalid, 1)), base, Options{},
 			results.ResultFail, nil, "is worse than the baseline"},
 		{"an unproven check is not spared", seriesOfRuns(t, 6, 1, both(miss(0, 1), open)), base, Options{Spare: 1},
-			results.ResultInconclusive, nil, "lost == 0 is not proven"},
+			results.ResultInconclusive, nil, "could not prove the check `lost == 0`"},
 		{"an invalid run", seriesOfRuns(t, 6, 1, status(results.Invalid, 1)), base, Options{}, results.ResultInvalid, nil,
 			"an invalid measurement: The generator was late"},
 		{"a lost message in an invalid run", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), miss(0, 1))), base,
-			Options{}, results.ResultFail, nil, "The threshold lost == 0 failed"},
+			Options{}, results.ResultFail, nil, "messages were lost. The limit is 0."},
 		{"a lost message in a run that is spared", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), miss(0, 1))), nil,
 			Options{Spare: 1}, results.ResultFail, nil, "passed in 5 of 6 runs"},
 		{"messages that an invalid run did not reach", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), both(miss(0, 1), open))),
@@ -177,7 +177,7 @@ func TestGateDecides(t *testing.T) {
 		{"an invalid run that is spared", seriesOfRuns(t, 6, 1, status(results.Invalid, 1)), base, Options{Spare: 1},
 			results.ResultPass, nil, "The generator was late"},
 		{"a failure that ended its run", seriesOfRuns(t, 6, 1, both(status(results.Incomplete, 1), miss(0, 1))), base,
-			Options{Spare: 1}, results.ResultFail, nil, "lost == 0 failed"},
+			Options{Spare: 1}, results.ResultFail, nil, "messages were lost. The limit is 0."},
 		{"another workload", seriesOfRuns(t, 6, 1, nil), &other, Options{}, "", ErrBaselineMismatch,
 			"the workload: flashsale here, orders there"},
 		{"another trace", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Workload.FilesSHA256 = "b" }), base,
@@ -335,7 +335,7 @@ func TestAnnotations(t *testing.T) {
 		t.Errorf("%d lines, the last is %q", len(lines), lines[len(lines)-1])
 	}
 
-	want := "::error title=Regression of a%3Ab%2Cc::The threshold p0 <= 100%25?::error::x failed: it was 1."
+	want := "::error title=Regression of a%3Ab%2Cc::The number of p0 was 1. The limit is 100%25?::error::x."
 	if lines[0] != want {
 		t.Errorf("got  %s\nwant %s", lines[0], want)
 	}

@@ -44,17 +44,6 @@ func (l Language) Plural(n int64, noun string) string {
 	return l.Sprintf("%s "+noun, Count(n))
 }
 
-// Noun is the translated name of something that is counted later.
-type Noun struct{ Singular, Plural string }
-
-// Noun translates a noun. Chinese has one form, which the catalog lists under the plural.
-func (l Language) Noun(singular, plural string) Noun {
-	if l == Chinese {
-		return Noun{Singular: l.lookUpText(plural), Plural: l.lookUpText(plural)}
-	}
-	return Noun{Singular: singular, Plural: plural}
-}
-
 // List joins words: "a, b and c".
 func (l Language) List(words []string) string {
 	if len(words) < 2 {

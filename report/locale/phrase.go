@@ -2,7 +2,6 @@ package locale
 
 import (
 	"cmp"
-	"regexp"
 	"strings"
 
 	"rmqbench/internal/i18n"
@@ -12,10 +11,7 @@ import (
 // MetricPhrase says in words what the name of a metric means: "p99 send latency in rush" for "rush.send.p99". An
 // unknown name is returned as it is.
 func MetricPhrase(l Language, name string) string {
-	m := results.Metric{Name: name, Suffix: name}
-	for m.Suffix != "" && results.LookupMetric(m.Suffix).Scope == 0 {
-		_, m.Suffix, _ = strings.Cut(m.Suffix, ".")
-	}
+	m := results.Metric{Name: name, Suffix: metricSuffix(name)}
 	if m.Suffix == "" {
 		return Clean(name)
 	}
@@ -40,6 +36,14 @@ func MetricPhrase(l Language, name string) string {
 	return l.Text(i18n.Coded("metric.in", "%s in %s", phrase, strings.Join(places, ", ")))
 }
 
+// metricSuffix returns the end of a metric's name that results.MetricTable has, or "".
+func metricSuffix(name string) string {
+	for name != "" && results.LookupMetric(name).Scope == 0 {
+		_, name, _ = strings.Cut(name, ".")
+	}
+	return name
+}
+
 // MetricTitle is MetricPhrase for the beginning of a sentence or a label. A percentile keeps its small p.
 func MetricTitle(l Language, name string) string {
 	phrase := MetricPhrase(l, name)
@@ -61,7 +65,8 @@ func subjectPhrase(l Language, m results.Metric) string {
 		"send.rate": l.Sprintf("send rate"), "receive.rate": l.Sprintf("receive rate"),
 		"send.errorRate": l.Sprintf("send error rate"), "send.count": l.Sprintf("acknowledged sends"),
 		"receive.count": l.Sprintf("received messages"), "flow.count": l.Sprintf("completed flows"),
-		".drainRate": l.Lower(l.Sprintf("Drain rate")), ".nodes.peakAnonBytes": l.Sprintf("peak memory of the nodes"),
+		"." + results.MetricConsumeRate: l.Lower(l.Sprintf("Consumption rate")),
+		".drainRate":                    l.Lower(l.Sprintf("Drain rate")), ".nodes.peakAnonBytes": l.Sprintf("peak memory of the nodes"),
 	}
 	return cmp.Or(common[m.Operation+"."+m.Suffix], l.Lower(PhaseMetricLabel(l, m)))
 }
@@ -98,33 +103,4 @@ func outagePhrase(l Language, gap string) string {
 		results.GapConsumeMedian: l.Sprintf("median outage for consumers"),
 		results.GapConsumeMin:    l.Sprintf("shortest outage for consumers"),
 	}[gap]
-}
-
-// thresholdForm splits a threshold into its metric, its comparison and its limit.
-var thresholdForm = regexp.MustCompile(`^([^\s<>=!]+) ?(<=|>=|==|<|>) ?(.+)$`)
-
-// ThresholdName returns a threshold as the user wrote it. Nobody wrote a default check, so its metric is put into words.
-func ThresholdName(l Language, t results.Threshold) string {
-	parts := thresholdForm.FindStringSubmatch(Clean(t.Expression))
-	if !t.Default || parts == nil {
-		return Clean(t.Expression)
-	}
-	return MetricPhrase(l, parts[1]) + " " + parts[2] + " " + parts[3]
-}
-
-// ThresholdMeaning says what a threshold demands, for a reader who does not know the workload language: "p99 send latency
-// in rush must be at most 50ms".
-func ThresholdMeaning(l Language, t results.Threshold) string {
-	parts := thresholdForm.FindStringSubmatch(Clean(t.Expression))
-	if parts == nil {
-		return Clean(t.Expression)
-	}
-
-	metric := MetricPhrase(l, parts[1])
-	limit := parts[3]
-	return map[string]string{
-		"<=": l.Sprintf("%s must be at most %s", metric, limit), "<": l.Sprintf("%s must be below %s", metric, limit),
-		">=": l.Sprintf("%s must be at least %s", metric, limit), ">": l.Sprintf("%s must be above %s", metric, limit),
-		"==": l.Sprintf("%s must be %s", metric, limit),
-	}[parts[2]]
 }

@@ -172,7 +172,7 @@ func TestRun(t *testing.T) {
 			if !strings.Contains(c.stdout.String(), "Report: one/report.html") || !strings.Contains(c.stderr.String(), "achieved") {
 				t.Errorf("stdout: %s\nstderr: %s", c.stdout, c.stderr)
 			}
-			if out := c.stdout.String(); !strings.HasPrefix(out, "PASS ") || strings.Count(out, "\n") > 30 {
+			if out := c.stdout.String(); !strings.HasPrefix(out, "PASS ") {
 				t.Errorf("the summary is\n%s", out)
 			}
 

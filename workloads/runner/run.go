@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"runtime"
 	"slices"
 
 	"rmqbench/internal/bug"
@@ -292,6 +293,12 @@ func (r *run) announce() {
 	for _, note := range r.job.Plan.Notes {
 		r.remark(note)
 	}
+
+	_, isLocal := r.job.Options.Generators.(thisProcess)
+	if demand := describeDemand(r.job.Plan, r.job.driver.Name, runtime.NumCPU()); !demand.IsZero() && isLocal {
+		r.remark(demand)
+	}
+
 	for _, warning := range slices.Concat(r.job.Plan.DescribeFiles(), r.job.Warnings) {
 		r.observer.Note(warning)
 	}

@@ -8,7 +8,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 
 	"rmqbench/report/locale"
 	"rmqbench/results"
@@ -248,16 +247,17 @@ type Table struct {
 	Collapsed   bool // closed on a page until the reader opens it
 	PageOnly    bool // omitted from terminal text and Markdown
 	HiddenHead  bool // caption and head are for screen readers only
+
+	footnote string // below the table, in a terminal
 }
 
 // Row is a table row.
 type Row struct {
 	Cells []Cell
 	Bad   bool // highlighted; a word in the row says why
-	Rank  Rank // in a digest, unless the row is Bad
+	Key   bool // a capped table keeps it
 
-	meaning  string // of a threshold, in words
-	isFolded bool   // a default check that needs no row of its own in a digest
+	check results.Threshold // in a table of thresholds
 }
 
 // Add appends a row. Each value is a Cell, or a string, which stands for a Plain cell.
@@ -343,14 +343,5 @@ func (t *Table) addThresholdAs(l locale.Language, word string, bad bool, th resu
 		name = l.Sprintf("%s (default)", name)
 	}
 	t.AddIf(bad, word, name, detail)
-
-	isQualifiedPass := th.Passed && th.Actual.Code != ""
-	row := &t.Rows[len(t.Rows)-1]
-	row.meaning = locale.ThresholdMeaning(l, th)
-	row.isFolded = th.Default && !bad && !isQualifiedPass
-}
-
-// metricOf returns the part of a threshold before its comparison.
-func metricOf(name string) string {
-	return strings.TrimSpace(name[:strings.IndexAny(name+"=", "<>=!")])
+	t.Rows[len(t.Rows)-1].check = th
 }

@@ -4,22 +4,8 @@ import (
 	"rmqbench/report/tty"
 )
 
-// Findings adds a block of findings. The first is always shown in full. The others lose their facts only after all
-// details of other blocks have been left out.
-func (d *Digest) Findings(all []Note) {
-	d.Block(d.Options.Lang.Noun("Note on findings", "Notes on findings"), true)
-	titleRank, factsRank := Always, Always
-	for _, n := range all {
-		d.Write(titleRank, func(w *TextWriter) { w.writeFindingTitle(n) })
-		var facts []string
-		for _, f := range n.Facts {
-			facts = append(facts, d.renderEntry(func(w *TextWriter) { w.writeLabelledFact(f) })...)
-		}
-		d.Lines(factsRank, facts...)
-		titleRank = Essential
-		factsRank = Explanation
-	}
-}
+// Findings adds a section for each finding, with its evidence.
+func (d *Digest) Findings(all []Note) { d.out.writeFindings(all) }
 
 func (w *TextWriter) writeFindings(all []Note) {
 	for _, n := range all {

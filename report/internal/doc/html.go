@@ -170,9 +170,9 @@ const (
 
 // HeadlinesBySeverity returns the headlines, the bad ones first.
 func (v *Document) HeadlinesBySeverity() []Headline {
-	all := slices.Clone(v.Headlines)
-	slices.SortStableFunc(all, func(a, b Headline) int { return cmp.Compare(rankOf(b.Bad), rankOf(a.Bad)) })
-	return all
+	bad := slices.DeleteFunc(slices.Clone(v.Headlines), func(h Headline) bool { return !h.Bad })
+	others := slices.DeleteFunc(slices.Clone(v.Headlines), func(h Headline) bool { return h.Bad })
+	return append(bad, others...)
 }
 
 // OpenReasons returns the reasons that the header shows at first.
@@ -191,9 +191,9 @@ func (v *Document) FailureTables() []Table {
 	}
 
 	for i, r := range t.Rows {
-		if r.meaning != "" {
+		if meaning := locale.ThresholdMeaning(v.Lang, r.check); meaning != "" {
 			t.Rows[i].Cells = slices.Clone(r.Cells)
-			t.Rows[i].Cells[1].Text = r.meaning
+			t.Rows[i].Cells[1].Text = meaning
 		}
 	}
 

@@ -47,6 +47,32 @@ func (w *TextWriter) Paragraph(s, indent string) {
 	w.hangingIndent(indent, s, tty.Width(indent))
 }
 
+// Bullets writes a list of those sentences that are not empty.
+func (w *TextWriter) Bullets(sentences ...string) {
+	for _, s := range sentences {
+		if s != "" {
+			w.hangingIndent("  ·", s, 4)
+		}
+	}
+}
+
+// Items writes short items in a row, and begins a new line only between two of them if it can.
+func (w *TextWriter) Items(items []string, indent, style string) {
+	room := w.Options.Columns() - tty.Width(indent)
+	var lines []string
+	for _, item := range items {
+		if last := len(lines) - 1; last >= 0 && tty.Width(lines[last]+" · "+item) <= room {
+			lines[last] += " · " + item
+		} else {
+			lines = append(lines, tty.Wrap(item, room)...)
+		}
+	}
+
+	for _, line := range lines {
+		w.Line(indent + w.Options.Paint(style, line))
+	}
+}
+
 // hangingIndent writes a head and, beside it, a text. All lines of the text begin at the same
 // column.
 func (w *TextWriter) hangingIndent(head, text string, column int) {
@@ -186,7 +212,9 @@ func (w *TextWriter) writeSection(s Section) {
 		if i > 0 {
 			w.Line("")
 		}
-		w.Line("  " + w.Options.Paint(tty.Faint, tty.Truncate(t.Caption, w.Options.Columns()-2)))
+		if !t.HiddenHead {
+			w.Line("  " + w.Options.Paint(tty.Faint, tty.Truncate(t.Caption, w.Options.Columns()-2)))
+		}
 		w.Table(t)
 	}
 
@@ -211,6 +239,9 @@ func (w *TextWriter) Table(t Table) {
 	}
 	for _, r := range t.Rows {
 		w.writeBody(t, r, widths)
+	}
+	if t.footnote != "" {
+		w.Paragraph(t.footnote, "  ")
 	}
 }
 

@@ -2,8 +2,8 @@ package present
 
 import (
 	"slices"
-	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )
@@ -25,18 +25,17 @@ func Thresholds(run *results.Run) []results.Threshold {
 // proven, and what has passed.
 func BySeverity(all []results.Threshold) []results.Threshold {
 	rank := func(t results.Threshold) int {
-		metric, _, _ := strings.Cut(t.Expression, " ")
-		isOnLedger := results.Metric{Name: metric}.Def().Scope == results.OfLedger
+		isOnLedger := locale.ThresholdMetric(t).Scope == results.OfLedger
 		isRefuted := t.State() == results.Refuted
 		return slices.Index([]bool{isRefuted && isOnLedger, isRefuted, !t.Passed, true}, true)
 	}
 	return slices.SortedStableFunc(slices.Values(all), func(a, b results.Threshold) int { return rank(a) - rank(b) })
 }
 
-// Doubt says that an unknown threshold is not proven, and what would settle it.
+// Doubt says in whole sentences that an unknown threshold is not proven, and what would settle it.
 func Doubt(l locale.Language, t results.Threshold) string {
-	t.Expression = locale.ThresholdName(l, t)
-	return l.Message(t.Doubt())
+	doubt := l.Sprintf("The run could not prove the check `%s` (%s).", locale.ThresholdName(l, t), l.Message(t.Actual))
+	return l.Paragraph(append([]string{doubt}, l.Sentences([]i18n.Message{t.Advice})...)...)
 }
 
 // ThresholdSum is the result of one threshold over several runs.

@@ -24,7 +24,7 @@ func Warnings(l locale.Language, runs []*results.Run, listRuns func(has func(*re
 		all = append(all, warningsOf(l, run)...)
 	}
 
-	// A cold JVM distorts a result the most, and a summary may have room for only the first warning.
+	// A cold JVM distorts a result the most, so it comes first.
 	isCold := func(w warning) bool { return w.kind == kindColdNodes || w.kind == kindColdClient }
 	cold := slices.DeleteFunc(slices.Clone(all), func(w warning) bool { return !isCold(w) })
 	all = append(cold, slices.DeleteFunc(all, isCold)...)

@@ -233,7 +233,7 @@ func (c *Config) brokerResponds(ctx context.Context, address string) bool {
 
 	client := wire.NewInspector(c.Access.Admin)
 	defer client.Close()
-	_, err := client.LogEnd(ctx, address)
+	_, err := client.Version(ctx, profiles.RoleBroker, address) // any client may ask that, and it costs nothing
 	return err == nil
 }
 

@@ -19,7 +19,7 @@ func (r *review) workloadNotes() (notes []i18n.Message) {
 
 	notes = slices.Concat(notes, r.oneWayNotes(), r.consumerOnlyNotes(), r.orderNotes(), r.Run.Ledger.FailedChecks())
 	if err := r.ReadBackErr; !err.IsZero() {
-		notes = append(notes, i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
+		notes = append(notes, i18n.Coded("readBack.failed", "the topics could not be read back after the load: %v", err))
 	}
 
 	for group, producer := range r.Plan.Producers {

@@ -638,7 +638,8 @@ func TestServingAtTheEnd(t *testing.T) {
 				w.outage(results.Consumers, brokerA, 5, theEnd)
 				w.ReadBackErr = i18n.Plain("timeout")
 			},
-			want: fail, says: lines{brokerAIsDown, "unknown disappeared == 0", "the check for missing messages failed: timeout"},
+			want: fail,
+			says: lines{brokerAIsDown, "unknown disappeared == 0", "the topics could not be read back after the load: timeout"},
 		}, {
 			name: "the read-back fails, but consumers wait only for the broker that the plan leaves down",
 			happens: func(w *world) {
@@ -648,7 +649,7 @@ func TestServingAtTheEnd(t *testing.T) {
 				w.outage(results.Producers, brokerB, 2, theEnd)
 				w.ReadBackErr = i18n.Plain("timeout")
 			},
-			want: pass, says: lines{"the check for missing messages failed"},
+			want: pass, says: lines{"the topics could not be read back after the load"},
 		}, {
 			name: "consumers wait until the end of a run without producers", workload: consumerOnly,
 			happens: func(w *world) {

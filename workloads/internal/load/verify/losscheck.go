@@ -231,7 +231,7 @@ func (c *LossCheck) explainUnread(readErr error) {
 		f := &c.Faults.Watched()[i]
 		switch {
 		case !errors.Is(readErr, readback.ErrUnsupported):
-			f.AddNotes(i18n.Coded("readBack.failed", "the check for missing messages failed: %v", readErr))
+			f.AddNotes(i18n.Coded("readBack.failed", "the topics could not be read back after the load: %v", readErr))
 		case i == 0:
 			f.AddNotes(i18n.Coded("readBack.notOffered",
 				"the topics cannot be read again, so a missing message is noticed only if it never arrives"))
