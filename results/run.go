@@ -158,6 +158,9 @@ type Durability struct {
 	Note     i18n.Message      `json:"note,omitzero"`      // a limit of the promise, or why the promise is unknown
 }
 
+// IsInMemory reports whether an acknowledged message may be only in the memory of one node. d may be nil.
+func (d *Durability) IsInMemory() bool { return d != nil && d.Level == "memory" }
+
 // IsReplicated reports whether at least two nodes have each acknowledged message. d may be nil.
 func (d *Durability) IsReplicated() bool { return d != nil && d.Level == "replicated" }
 

@@ -20,7 +20,7 @@ func TestRejectedSendsFail(t *testing.T) {
 		every                    int64
 		duration, summary, junit string
 	}{
-		"half": {2, "300ms", "send error rate <= 1% (default)", `failures="2"`},
+		"half": {2, "300ms", "50.0% of the sends were not acknowledged. The limit is 1%.", `failures="2"`},
 		"all":  {1, "1m", "most sends had failed for 1s", "per 1s (default)"},
 	} {
 		t.Run(name, func(t *testing.T) {

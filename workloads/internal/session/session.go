@@ -18,7 +18,9 @@ import (
 	"sync"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/option"
 	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -188,6 +190,11 @@ func (s *Session) recordSettings(running inforce.Cluster) (err error) {
 	durability, warning, err := running.Durability()
 	record.Durability = durability
 	s.warn(warning)
+
+	if s.cfg.Plan.HasFault(faults.PowerCut) && durability.IsInMemory() {
+		s.warn(i18n.Coded("durability.powerCut", "the brokers acknowledge a message before it is on disk, so a power cut "+
+			"will lose some: to lose none, add %s durability=fsync", option.Set))
+	}
 	return err
 }
 
