@@ -64,6 +64,10 @@ func briefFinding(l locale.Language, f results.Finding, width int) string {
 		results.SymptomSlowDelivery:  l.Sprintf("deliveries were slow"),
 		results.SymptomEarlyDelivery: l.Sprintf("messages arrived early"),
 	}[f.Symptom]
+	if f.Cause == results.CauseFallsBehind || f.Cause == results.CauseConsumerThreads {
+		symptom = l.Sprintf("the group did not keep up")
+	}
+
 	switch {
 	case tty.Width(line) <= width || symptom == "":
 		return line

@@ -153,6 +153,8 @@ func describeEvent(l locale.Language, run *results.Run, index int) string {
 		return l.Sprintf("group %s paused for %s", group, doc.Millis(e.TookMillis))
 	case e.What == "members":
 		return l.Sprintf("group %s was resized: %s", group, result)
+	case e.What == "processing" || e.What == "fail":
+		return l.Sprintf("group %s now %s", group, result)
 	case e.Group != "":
 		return l.Sprintf("group %s: %s", group, result)
 	case e.What == "down" || hasLeftRoute(e):

@@ -32,7 +32,7 @@ func ThresholdMetric(t results.Threshold) results.MetricDef {
 // ThresholdName returns a threshold as the user wrote it. Nobody wrote a default check, so it is put into words.
 func ThresholdName(l Language, t results.Threshold) string {
 	switch c := comparisonOf(t); {
-	case !t.Default || c.metric == "":
+	case !t.Default || c.metric == "" || strings.Contains(c.limit, " per "):
 		return Clean(t.Expression)
 	case c.metric == results.MetricUnrecovered:
 		return l.Sprintf("all brokers serve at the end")

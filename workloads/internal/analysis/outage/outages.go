@@ -19,10 +19,10 @@ func (f *Finder) All() []results.Outage { return f.joinGaps(f.gapsOf(f.recent, f
 
 // Describe sets the outages of a run and their totals. The run must have its phases and its ledger.
 func (f *Finder) Describe(run *results.Run) {
-	// Nobody waits for a message that is lost. Only the ledger's result shows that.
+	// Nobody waits for a message that is lost, or that a rewind has skipped. Only the ledger's result shows that.
 	awaitsLostMessages := func(g gap) bool {
 		hasOnlyLosses := func(group results.GroupLedger) bool {
-			return group.Name == f.groupOf(g.span.Path) && group.Lost > 0 && group.Left == 0
+			return group.Name == f.groupOf(g.span.Path) && group.Lost+group.Skipped > 0 && group.Left == 0
 		}
 		return g.isOpen && slices.ContainsFunc(run.Ledger.Groups, hasOnlyLosses)
 	}

@@ -78,9 +78,10 @@ func (r *reference) checkFaultGap(n node, clients, gap string) (worst *node) {
 	after := r.start + ms*time.Duration(n.count("atMillis")+1)
 	wereActive := some(r.sent, func(m *message) bool { return r.isAcked(m) && m.done > after })
 	if clients == "consumers" {
-		// A message is work only if it is due, and only until the run stops.
+		// A message is work only if it is known to be due for its group, and only until the run stops.
 		wereActive = some(r.receipts, func(d receipt) bool {
-			return d.message != nil && r.isAcked(d.message) && d.done > after && max(d.done, d.due, d.at) < r.stop
+			isExpected := d.message != nil && r.isAcked(d.message) && d.consumers.filter != "opaque"
+			return isExpected && d.done > after && max(d.done, d.due, d.at) < r.stop
 		})
 	}
 	isUnknown := gaps.values[gap] == nil && !wereActive
