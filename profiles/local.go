@@ -669,6 +669,25 @@ func (c *localCluster) Stop(ctx context.Context) (err error) {
 	return err
 }
 
+// keepOwnLogs copies the log files that a node has written among its data, which is about to be removed.
+func (c *localCluster) keepOwnLogs(slot *nodeSlot) {
+	if slot.proc == nil || slot.launch.OwnLogs == "" {
+		return
+	}
+
+	// The node's directory may be mounted only in its sandbox.
+	var err error
+	to := filepath.Join(c.opt.Dir, slot.spec.Name)
+	slot.sandbox.Do(func() {
+		for _, pattern := range []string{slot.launch.OwnLogs, slot.launch.GCLogs} {
+			err = errors.Join(err, proc.KeepOwnLogs(slot.Dir, pattern, to, c.secretFilter(slot)))
+		}
+	})
+	if err != nil {
+		c.opt.Notice(i18n.Sprintf("the logs of %s could not be kept: %v", slot.spec.Name, err))
+	}
+}
+
 // stopNodes stops proxies and brokers first, so that they can unregister.
 func (c *localCluster) stopNodes(ctx context.Context) error {
 	c.mu.Lock()
@@ -694,6 +713,7 @@ func (c *localCluster) stopNodes(ctx context.Context) error {
 	}
 
 	for _, slot := range c.slots {
+		c.keepOwnLogs(slot)
 		slot.sandbox.Close()
 		releasePorts(slot.PprofPort, []int{0})
 		if slot.portReserved {

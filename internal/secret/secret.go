@@ -100,6 +100,26 @@ func ConcealText(text string) string {
 	return namedValue.ReplaceAllString(ConcealURLs(text), "${1}"+Concealed)
 }
 
+// loggedValue matches a secret's name and the rest of its line. A log has no syntax that shows where a value ends.
+var loggedValue = regexp.MustCompile(`(?i)((?:` + names + `|signature)[\w.-]*[\\"']*[ \t]*[:=]).+`)
+
+// nameStems has the first word of each name in loggedValue, in lower case. Searching for these is much faster than
+// matching the expression.
+var nameStems = strings.Split(regexp.MustCompile(`[\[\\][^|]*`).ReplaceAllString(strings.ToLower(names), "")+"|signature", "|")
+
+// ConcealLog is ConcealURLs for the log of another program, and also conceals each line from the value of a secret on.
+func ConcealLog(text string) string {
+	var out strings.Builder
+	for line := range strings.Lines(text) {
+		lower := strings.ToLower(line)
+		if slices.ContainsFunc(nameStems, func(stem string) bool { return strings.Contains(lower, stem) }) {
+			line = loggedValue.ReplaceAllString(line, "${1}"+Concealed)
+		}
+		out.WriteString(ConcealURLs(line))
+	}
+	return out.String()
+}
+
 // ConcealCommand conceals the logins in a command line. It treats the variables, system properties and query
 // parameters in it as settings.
 func ConcealCommand(line string) string {

@@ -284,18 +284,16 @@ func (d *Distribution) download(ctx context.Context) error {
 }
 
 // writeLogConfig writes the logback files without which 4.x does not start, and which only binary
-// distributions contain. They send errors to standard output. Files that are up to date are not touched.
+// distributions contain. Files that are up to date are not touched.
 func (d *Distribution) writeLogConfig() error {
 	if !d.IsVersion4() {
 		return nil
 	}
 
-	const text = `<configuration><appender name="out" class="ch.qos.logback.core.ConsoleAppender">
-<encoder><pattern>%d %p %m%n</pattern></encoder></appender>
-<root level="ERROR"><appender-ref ref="out"/></root></configuration>`
 	conf := filepath.Join(d.Home, "conf")
 	err := os.MkdirAll(conf, 0o755)
 	for _, node := range []string{"namesrv", "broker"} {
+		text := logConfig(node)
 		path := filepath.Join(conf, "logback_"+node+".xml")
 		if old, _ := os.ReadFile(path); string(old) != text {
 			temp := fmt.Sprint(path, ".", rand.Int()) // other processes may be reading the file
@@ -306,4 +304,42 @@ func (d *Distribution) writeLogConfig() error {
 		return i18n.Errorf("configuring the logs of Apache RocketMQ %s: %w", d.Version, err)
 	}
 	return nil
+}
+
+// logFiles has the loggers of 4.x that have a file of their own in the binary distribution.
+var logFiles = [][2]string{
+	{"RocketmqStore", "store"}, {"RocketmqStoreError", "storeerror"}, {"RocketmqRemoting", "remoting"},
+	{"RocketmqTransaction", "transaction"}, {"RocketmqRebalanceLock", "lock"}, {"RocketmqFilter", "filter"},
+	{"RocketmqStats", "stats"}, {"RocketmqCommercial", "commercial"}, {"RocketmqProtection", "protection"},
+	{"RocketmqWaterMark", "watermark"},
+}
+
+// The parts of a logback file. The argument is the name of a log.
+const (
+	consoleAppender = `<appender name="out" class="ch.qos.logback.core.ConsoleAppender">
+<filter class="ch.qos.logback.classic.filter.ThresholdFilter"><level>ERROR</level></filter>
+<encoder><pattern>%d %p %m%n</pattern></encoder></appender>
+`
+	fileAppender = `<appender name="%[1]s" class="ch.qos.logback.core.rolling.RollingFileAppender">
+<file>${user.home}/logs/rocketmqlogs/%[1]s.log</file>
+<rollingPolicy class="ch.qos.logback.core.rolling.FixedWindowRollingPolicy">
+<fileNamePattern>${user.home}/logs/rocketmqlogs/%[1]s.%%i.log</fileNamePattern><maxIndex>1</maxIndex></rollingPolicy>
+<triggeringPolicy class="ch.qos.logback.core.rolling.SizeBasedTriggeringPolicy">
+<maxFileSize>100MB</maxFileSize></triggeringPolicy>
+<encoder><pattern>%%d %%p %%t - %%m%%n</pattern></encoder></appender>
+`
+	appenderRefs = `<appender-ref ref="%[1]s"/><appender-ref ref="out"/>`
+)
+
+// logConfig returns the logback file of a program, with the level and the file names of the binary
+// distribution. Errors also go to standard output.
+func logConfig(program string) string {
+	var text strings.Builder
+	text.WriteString("<configuration>" + consoleAppender)
+	for _, log := range logFiles {
+		fmt.Fprintf(&text, fileAppender+`<logger name="%[2]s" additivity="false">`+appenderRefs+"</logger>\n", log[1], log[0])
+	}
+
+	fmt.Fprintf(&text, fileAppender+`<root level="INFO">`+appenderRefs+"</root></configuration>\n", program)
+	return text.String()
 }

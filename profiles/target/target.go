@@ -100,6 +100,7 @@ type Launch struct {
 	Version      string
 	Endpoints    map[Protocol]string    // see Node.Endpoints
 	OwnLogs      string                 // pattern for the log files that the node writes below Placement.Dir
+	GCLogs       string                 // likewise, for the logs of its garbage collector
 	CommitLog    string                 // pattern for the directory of its commit log below Placement.Dir; optional
 	ReadyLine    string                 // part of the line that the node prints once it serves
 	CheckLog     func(log string) error // may refuse a node for what it has printed up to that line; optional

@@ -233,6 +233,7 @@ func (l *launcher) javaLaunch(n *target.NodeSpec, dir string) target.Launch {
 		Argv:         argv,
 		Env:          []string{"ROCKETMQ_HOME=" + java.Home},
 		OwnLogs:      "logs/rocketmqlogs/*.log",
+		GCLogs:       "rmq_srv_gc_*",
 		Version:      java.Version,
 		ReadyTimeout: javaReadyTimeout,
 		StopTimeout:  javaStopTimeout,

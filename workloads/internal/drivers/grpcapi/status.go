@@ -175,7 +175,7 @@ var explanations = map[v2.Code][3]string{
 	v2.Code_TOO_MANY_REQUESTS: {"the proxy or a broker is busy, and rejects requests to protect itself",
 		"grpcProducerThreadQueueCapacity (10000)", "lower the rate, or add proxies or brokers"},
 	v2.Code_INTERNAL_SERVER_ERROR: {"the proxy could not reach a broker, or the broker failed; the message may have been stored",
-		"", "see proxy.log and broker.log at that time"},
+		"", "see the logs of the proxy and the broker at that time"},
 	v2.Code_PROXY_TIMEOUT: {"a broker did not respond to the proxy in time; the message may have been stored",
 		"", "look for a stalled or overloaded broker"},
 }

@@ -134,9 +134,9 @@ var explanations = []explanation{
 	{1, "handler of code", "defect", "a request handler failed because of a bug; the broker is still running", "",
 		"report it with the broker's log"},
 	{1, "UNKNOWN_ERROR", "unknown error", "the broker's store reported an unspecified error", "",
-		"see broker.log and store.log at that time"},
+		"see the broker's logs at that time (Java: broker.log and store.log)"},
 	{1, "", "", "the broker failed to process the request", "",
-		"see broker.log at that time; the remark is often that of an exception"},
+		"see the broker's log at that time; the remark is often that of an exception"},
 
 	// 2 SYSTEM_BUSY
 	{2, "[TIMEOUT_CLEAN_QUEUE]", "[TIMEOUT_CLEAN_QUEUE]", "sends waited in the broker's queue for too long, and were discarded",
@@ -155,7 +155,7 @@ var explanations = []explanation{
 	{2, "", "", "the broker is busy and rejects sends to protect itself", "", relieve},
 
 	{3, "", "", "the broker does not know this kind of request", "", "use a broker that supports what the workload needs"},
-	{4, "", "", "a message of a transaction was not stored", "", "see broker.log at that time"},
+	{4, "", "", "a message of a transaction was not stored", "", "see the broker's log at that time"},
 
 	// 10, 11, 12: stored, but not as durably as configured
 	{10, "", "", "the message is in the broker's memory, but was not flushed to disk in time",
@@ -179,7 +179,7 @@ var explanations = []explanation{
 	{13, "msg body must be less 64KB", "database message", "the message is for a database and larger than 64 KiB", "",
 		"make it smaller"},
 	{13, "", "", "the message is not one that a broker may store: too large, properties too long, or of the wrong kind",
-		"maxMessageSize (4194304)", "make messages smaller, and see broker.log"},
+		"maxMessageSize (4194304)", "make messages smaller, and see the broker's log"},
 
 	// 14 SERVICE_NOT_AVAILABLE
 	{14, "the broker's disk is full", "disk full, slave or shut down", "the broker cannot store: its disk is full (the " +
@@ -213,7 +213,7 @@ var explanations = []explanation{
 	{205, "", "", "the message belongs to another unit of the installation", "", "send it to its own unit"},
 	{215, "", "", "the broker limits this client's rate", "", "lower the rate, or raise the limit that the operator set"},
 	{501, "", "", "the queue of a static topic lives on another broker now", "", "wait for the client to refresh its route"},
-	{604, "", "", "the operation is not allowed for a message or topic of this kind", "", "see broker.log at that time"},
+	{604, "", "", "the operation is not allowed for a message or topic of this kind", "", "see the broker's log at that time"},
 	{1500, "", "", "the node is shutting down and tells its clients to go away", "",
 		"let clients go to another node; this is what a rolling restart looks like"},
 }

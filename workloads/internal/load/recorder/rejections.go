@@ -78,7 +78,7 @@ func explainRejection(p driver.Explainer, key ErrorKey) driver.Explanation {
 		return driver.Explanation{
 			ID:      "overflow",
 			Meaning: fmt.Sprintf("there were more than %d kinds of rejection; these are the rest", maxRejectionKinds),
-			Help:    "see broker.log",
+			Help:    "see the broker's log",
 		}
 	}
 
@@ -89,7 +89,7 @@ func explainRejection(p driver.Explainer, key ErrorKey) driver.Explanation {
 	return driver.Explanation{
 		ID:      "unknown",
 		Meaning: "rmqbench does not know this kind of rejection",
-		Help:    "look for the remark in broker.log",
+		Help:    "look for the remark in the broker's log",
 	}
 }
 
