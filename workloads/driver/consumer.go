@@ -109,6 +109,8 @@ type Received struct {
 	Attempt  int       // deliveries before this one, as the broker counts (reconsumeTimes)
 	Priority uint8     // as the message was delivered; 0 if it has none
 	Flag     int32     // RocketMQ's flag for applications, which drivers send as 0; 0 if the protocol has none
+	// MessageID is the ID that the sender's client gave the message, or "". It is valid only during the call.
+	MessageID string
 	// MessageGroup is the message group (sharding key) of a FIFO message, or "".
 	MessageGroup string
 	// Properties is valid only during the call. It may be nil if the message has no user properties.

@@ -225,6 +225,9 @@ type Result struct {
 	Broker  string
 	Queue   int32
 	Offset  int64 // queue offset; -1 unknown
+	// MessageID is the ID by which the target finds the message, or "". The IDs of a batch are separated by commas.
+	// It is valid only until Done hands the message on or returns.
+	MessageID string
 
 	// Only a Subprocess sets the following fields.
 	Queued  time.Duration // from the call of Send until the client was called; it counts as the generator's lateness

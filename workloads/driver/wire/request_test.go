@@ -96,6 +96,10 @@ func TestRequests(t *testing.T) {
 				wait = 500 * time.Millisecond // the reply never comes
 			}
 
+			if isStored := c.want.Offset >= 0; isStored {
+				c.want.MessageID = fakeMessageID
+			}
+
 			for ; ; wait *= 2 {
 				p, done := newRequester(t, f, wait)
 				p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Request: true})

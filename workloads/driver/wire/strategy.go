@@ -309,6 +309,7 @@ func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 
 	r.Tag, _ = protocol.Property(m.Properties, protocol.PropTags)
 	r.Key, _ = protocol.Property(m.Properties, protocol.PropKeys)
+	r.MessageID, _ = protocol.Property(m.Properties, protocol.PropUniqKey)
 	r.MessageGroup, _ = protocol.Property(m.Properties, protocol.PropShardingKey)
 	r.Properties = (*encodedProperties)(&m.Properties)
 	r.Identity, _ = protocol.Property(m.Properties, driver.IdentityProperty)

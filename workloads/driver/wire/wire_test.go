@@ -159,6 +159,7 @@ func TestOutcomes(t *testing.T) {
 			}
 			if c.want.Outcome < driver.Busy {
 				c.want.Remark = "why"
+				c.want.MessageID = fakeMessageID
 			}
 			if d := cmp.Diff(c.want, got); d != "" {
 				t.Errorf("result (-want +got):\n%s", d)
@@ -171,6 +172,9 @@ func TestOutcomes(t *testing.T) {
 		})
 	}
 }
+
+// fakeMessageID is the offset ID in the responses of the fake broker.
+const fakeMessageID = "7F00000100002A9F0000000000000000"
 
 func respondWith(n protocol.ResponseCode) func(*remoting.Request) bool {
 	return func(r *remoting.Request) bool {

@@ -307,6 +307,7 @@ func toReceived(m *primitive.MessageExt) driver.Received {
 		Topic:        m.Topic,
 		Tag:          m.GetTags(),
 		Key:          m.GetKeys(),
+		MessageID:    m.MsgId,
 		Offset:       m.QueueOffset,
 		Stored:       time.UnixMilli(m.StoreTimestamp),
 		Body:         m.Body,

@@ -137,7 +137,10 @@ func resultOf(res *primitive.SendResult, err error) driver.Result {
 		return resultOfError(err)
 	}
 
-	out := driver.Result{Offset: res.QueueOffset}
+	out := driver.Result{Offset: res.QueueOffset, MessageID: res.MsgID}
+	if isBatch := strings.Contains(res.OffsetMsgID, ","); isBatch { // the client gives its messages no unique keys
+		out.MessageID = res.OffsetMsgID
+	}
 	if q := res.MessageQueue; q != nil {
 		out.Broker = q.BrokerName
 		out.Queue = int32(q.QueueId)

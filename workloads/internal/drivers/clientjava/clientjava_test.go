@@ -136,6 +136,7 @@ func (a attempt) encode(e *encoder) {
 	e.putString("broker-a")
 	e.putInt(3)
 	e.putLong(42)
+	e.putString("7F000001")
 }
 
 func TestOutcomes(t *testing.T) {

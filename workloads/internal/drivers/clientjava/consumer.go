@@ -250,6 +250,8 @@ func (m *message) addProperty(name, value string) {
 		m.Tag = value
 	case protocol.PropKeys:
 		m.Key = value
+	case protocol.PropUniqKey:
+		m.MessageID = value
 	case protocol.PropShardingKey:
 		m.MessageGroup = value
 	case protocol.PropPriority:

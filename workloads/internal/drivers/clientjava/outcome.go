@@ -35,7 +35,7 @@ var outcomesWithoutResponse = [...]driver.Outcome{
 	outcomeOneWay:  driver.OneWay,
 }
 
-// decodeOutcome reads what became of a request. The name of the broker aliases the frame.
+// decodeOutcome reads what became of a request. The name of the broker and the message ID alias the frame.
 func decodeOutcome(frame *decoder, isGRPC bool) driver.Result {
 	kind := outcomeKind(frame.getInt())
 	code := frame.getInt()
@@ -56,6 +56,7 @@ func decodeOutcome(frame *decoder, isGRPC bool) driver.Result {
 	result.Broker = frame.getString()
 	result.Queue = frame.getInt()
 	result.Offset = frame.getLong()
+	result.MessageID = frame.getString()
 	return result
 }
 

@@ -260,6 +260,7 @@ func (j *job) fill(r *driver.Received, m *v2.Message) {
 		Topic:        grpcapi.ReceivedTopic(j.poller.topic, m.GetTopic().GetName()),
 		Tag:          system.GetTag(),
 		Key:          strings.Join(system.GetKeys(), " "),
+		MessageID:    system.GetMessageId(),
 		MessageGroup: system.GetMessageGroup(),
 		Properties:   driver.PropertyMap[string](m.UserProperties),
 		Broker:       cmp.Or(broker, j.from.Broker.Name),

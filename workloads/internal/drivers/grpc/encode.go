@@ -57,18 +57,19 @@ func (c *call) encode() {
 			encoding = v2.Encoding_GZIP // clients recognize zlib by its header
 		}
 
-		b = c.producer.appendMessage(b, m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: body, Properties: m.Properties}, encoding)
+		b = c.appendMessage(b, m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: body, Properties: m.Properties}, encoding)
 	}
 
 	for i := range m.Batch {
-		b = c.producer.appendMessage(b, m, &m.Batch[i], v2.Encoding_IDENTITY)
+		b = c.appendMessage(b, m, &m.Batch[i], v2.Encoding_IDENTITY)
 	}
 
 	c.request = b
 }
 
 // appendMessage appends one of SendMessageRequest.messages.
-func (p *producer) appendMessage(b []byte, m *driver.Message, item *driver.Item, encoding v2.Encoding) []byte {
+func (c *call) appendMessage(b []byte, m *driver.Message, item *driver.Item, encoding v2.Encoding) []byte {
+	p := c.producer
 	message := len(b)
 	topic := p.Topics[m.TopicIndex]
 	b = appendString(b, resourceNamespace, topic.ResourceNamespace)
@@ -84,7 +85,7 @@ func (p *producer) appendMessage(b []byte, m *driver.Message, item *driver.Item,
 	}
 
 	system := len(b)
-	b = p.appendSystemProperties(b, m, item)
+	b = c.appendSystemProperties(b, m, item)
 	b = appendNumber(b, systemBodyEncoding, int64(encoding))
 	b = wrapInField(b, system, messageSystemProperties, 0)
 
@@ -93,7 +94,8 @@ func (p *producer) appendMessage(b []byte, m *driver.Message, item *driver.Item,
 	return append(wrapInField(b, message, requestMessages, len(item.Body)), item.Body...)
 }
 
-func (p *producer) appendSystemProperties(b []byte, m *driver.Message, item *driver.Item) []byte {
+func (c *call) appendSystemProperties(b []byte, m *driver.Message, item *driver.Item) []byte {
+	p := c.producer
 	b = appendString(b, systemTag, item.Tag)
 	b = appendString(b, systemKeys, item.Key)
 
@@ -101,6 +103,7 @@ func (p *producer) appendSystemProperties(b []byte, m *driver.Message, item *dri
 	binary.BigEndian.PutUint64(count[:], uint64(p.messages.Add(1)))
 	id := len(b)
 	b = hex.AppendEncode(append(b, p.idPrefix...), count[:])
+	c.messageIDs = append(append(c.messageIDs, b[id:]...), ',')
 	b = wrapInField(b, id, systemMessageID, 0)
 
 	b = appendTime(b, systemBornTimestamp, m.Called)

@@ -5,9 +5,11 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unsafe"
 
 	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"golang.org/x/net/http2/hpack"
@@ -183,7 +185,8 @@ type call struct {
 	message    *driver.Message
 	to         *link
 	compressed []byte
-	ending     bool // the half message is stored, and the stream ends its transaction
+	messageIDs []byte // each is followed by a comma
+	ending     bool   // the half message is stored, and the stream ends its transaction
 }
 
 func (p *producer) callOf(m *driver.Message) *call {
@@ -195,6 +198,7 @@ func (p *producer) callOf(m *driver.Message) *call {
 	}
 	c.producer = p
 	c.ending = false
+	c.messageIDs = c.messageIDs[:0]
 	return c
 }
 
@@ -258,6 +262,7 @@ func (c *call) complete(response []byte, err error) {
 func (c *call) finish(err error) {
 	p := c.producer
 	r := grpcapi.ResultOf(err)
+	r.MessageID = strings.TrimSuffix(unsafe.String(unsafe.SliceData(c.messageIDs), len(c.messageIDs)), ",")
 	if c.ending && err != nil && !r.Outcome.Unknown() { // a transaction check decides its fate
 		r.Outcome = driver.Broken
 	}

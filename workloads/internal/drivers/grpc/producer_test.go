@@ -169,7 +169,7 @@ func TestEncoding(t *testing.T) {
 		c.m.Body = body
 		c.want.BornTimestamp = timestamppb.New(now)
 		c.want.BodyEncoding = v2.Encoding_IDENTITY
-		if r := send(c.m); r != (driver.Result{Queue: -1, Offset: -1}) {
+		if r := send(c.m); r.MessageID == "" || r != (driver.Result{Queue: -1, Offset: -1, MessageID: r.MessageID}) {
 			t.Fatalf("%+v", r)
 		}
 

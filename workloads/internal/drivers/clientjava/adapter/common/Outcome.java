@@ -23,6 +23,7 @@ final class Outcome {
     private String broker;
     private int queue = -1;
     private long offset = -1;
+    private String messageId;
 
     Outcome(Kind kind, int code, String remark) {
         this.kind = kind;
@@ -42,7 +43,13 @@ final class Outcome {
         return this;
     }
 
+    Outcome withMessageId(String id) {
+        messageId = id;
+        return this;
+    }
+
     Frame.Output putInto(Frame.Output frame) {
-        return frame.putInt(kind.ordinal()).putInt(code).putString(remark).putString(broker).putInt(queue).putLong(offset);
+        return frame.putInt(kind.ordinal()).putInt(code).putString(remark).putString(broker).putInt(queue).putLong(offset)
+            .putString(messageId);
     }
 }

@@ -147,6 +147,7 @@ final class GrpcConsumer implements AutoCloseable {
         message.getMessageGroup().ifPresent(group -> properties.put(GrpcLibrary.MESSAGE_GROUP, group));
         priorityOf(message).ifPresent(priority -> properties.put(GrpcLibrary.PRIORITY, priority.toString()));
         properties.put(GrpcLibrary.KEYS, String.join(" ", message.getKeys()));
+        properties.put(GrpcLibrary.MESSAGE_ID, message.getMessageId().toString());
         properties.put(GrpcLibrary.RECEIPT_HANDLE, message.getReceiptHandle());
 
         ByteBuffer body = message.getBody();

@@ -17,6 +17,7 @@ public final class GrpcLibrary implements Adapter.Library {
     // The driver names the parts of a message by the properties in which brokers store them.
     static final String TAGS = "TAGS";
     static final String KEYS = "KEYS";
+    static final String MESSAGE_ID = "UNIQ_KEY";
     static final String MESSAGE_GROUP = "__SHARDINGKEY";
     static final String DELIVERY_TIME = "TIMER_DELIVER_MS";
     static final String PRIORITY = "_SYS_MSG_PRIORITY_";

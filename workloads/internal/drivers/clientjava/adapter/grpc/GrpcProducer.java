@@ -13,6 +13,7 @@ import org.apache.rocketmq.client.apis.message.Message;
 import org.apache.rocketmq.client.apis.message.MessageBuilder;
 import org.apache.rocketmq.client.apis.message.MessageView;
 import org.apache.rocketmq.client.apis.producer.Producer;
+import org.apache.rocketmq.client.apis.producer.SendReceipt;
 import org.apache.rocketmq.client.apis.producer.Transaction;
 import org.apache.rocketmq.client.apis.producer.TransactionResolution;
 import org.apache.rocketmq.client.java.impl.producer.ObservedProducer;
@@ -63,12 +64,8 @@ final class GrpcProducer implements Adapter.Producer {
         Object identity = identify(message.getBody(), message.getProperties());
         sends.put(identity, send);
         try {
-            if (send.isTransaction()) {
-                sendInTransaction(message, send.kind);
-            } else {
-                producer.send(message);
-            }
-            return new Outcome(Outcome.Kind.RESPONSE, 0, null);
+            SendReceipt receipt = send.isTransaction() ? sendInTransaction(message, send.kind) : producer.send(message);
+            return new Outcome(Outcome.Kind.RESPONSE, 0, null).withMessageId(receipt.getMessageId().toString());
         } catch (Exception e) {
             return send.hasAttempt() ? GrpcLibrary.describeFailure(e) : Outcome.of(Outcome.Kind.UNSENT, e);
         } finally {
@@ -87,9 +84,9 @@ final class GrpcProducer implements Adapter.Producer {
         return Arrays.asList(length, ByteBuffer.wrap(start), properties);
     }
 
-    private void sendInTransaction(Message message, Send.Kind kind) throws ClientException {
+    private SendReceipt sendInTransaction(Message message, Send.Kind kind) throws ClientException {
         Transaction transaction = producer.beginTransaction();
-        producer.send(message, transaction);
+        SendReceipt receipt = producer.send(message, transaction);
 
         try {
             if (kind == Send.Kind.COMMIT) {
@@ -100,6 +97,7 @@ final class GrpcProducer implements Adapter.Producer {
         } catch (ClientException | RuntimeException e) { // the half message is stored, and the broker will check it
             link.reportError(GrpcLibrary.END_TRANSACTION, GrpcLibrary.describeFailure(e));
         }
+        return receipt;
     }
 
     private static Message buildMessage(String topic, Send.Item item) throws ReflectiveOperationException {

@@ -159,7 +159,8 @@ final class RemotingProducer implements Adapter.Producer, SendMessageHook, Trans
     private static Outcome describeResult(SendResult result) {
         MessageQueue queue = result.getMessageQueue();
         return new Outcome(Outcome.Kind.RESPONSE, STATUS_CODES[result.getSendStatus().ordinal()], null)
-            .at(queue.getBrokerName(), queue.getQueueId(), result.getQueueOffset());
+            .at(queue.getBrokerName(), queue.getQueueId(), result.getQueueOffset())
+            .withMessageId(result.getMsgId());
     }
 
     static Outcome describeFailure(Throwable error) {
