@@ -144,9 +144,6 @@ type Observation struct {
 // LedgerFile is the name of the ledger's file in a run's directory; see package workloads/internal/ledger.
 const LedgerFile = "ledger.bin"
 
-// MaxViolations is how many violations of each kind a ledger lists individually. The counts include all violations.
-const MaxViolations = 100
-
 // Kinds of violations.
 const (
 	KindLost        = "lost"
@@ -408,6 +405,8 @@ type Violation struct {
 	// message for an offset conflict, the offset that was fetched before for a backward step, and the message that has
 	// overtaken one that is out of order.
 	Earlier Observation `json:"earlier,omitzero"`
+
+	Details
 }
 
 // Count returns a count of the ledger, named as for Ledger.Value, for one consumer group or for the whole run (""). The

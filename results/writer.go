@@ -137,7 +137,7 @@ func conflictingFile(dir string) string {
 	for _, e := range entries {
 		name := e.Name()
 		ext := filepath.Ext(e.Name())
-		isOfRun := slices.Contains([]string{TimelineFile, HistoryFile, ReportFile, LedgerFile, LogFile}, name)
+		isOfRun := slices.Contains([]string{TimelineFile, HistoryFile, ReportFile, LedgerFile, ViolationsFile, LogFile}, name)
 		if ext == ".svg" || ext == ".hlog" || isOfRun {
 			return name
 		}

@@ -128,14 +128,16 @@ const (
 
 // mishandling does to each message what fates says, and logs it.
 type mishandling struct {
-	attempts  map[string]int64   // by fate
-	sequences map[string][]int64 // of the messages, by fate
+	attempts  map[string]int64              // by fate
+	sequences map[string][]int64            // of the messages, by fate
+	stored    map[int64][]results.Violation // the copies that the broker has returned, by sequence number
 }
 
 func plantCounts() (scenario, func(*comparison)) {
-	m := &mishandling{attempts: map[string]int64{}, sequences: map[string][]int64{}}
+	m := &mishandling{attempts: map[string]int64{}, sequences: map[string][]int64{}, stored: map[int64][]results.Violation{}}
 	adjust := func(w *workload) {
 		w.producer["timeout"] = "2s"
+		w.producer["keys"] = object{"kind": "uniform", "count": 1000}
 		w.drain["duration"] = "8s" // it never ends early, because messages are lost
 	}
 	return scenario{harm: harm{m.onRequest, m.onResponse}, adjust: with(adjust)}, m.compare
@@ -169,14 +171,53 @@ func (m *mishandling) onRequest(x *exchange) {
 	}
 }
 
-func (*mishandling) onResponse(x *exchange) {
+func (m *mishandling) onResponse(x *exchange) {
 	if !x.isRead() {
 		return
 	}
 
-	x.editMessages(func(number int, _ *protocol.Message) bool {
+	x.editMessages(func(number int, message *protocol.Message) bool {
+		if fates[number] != "" {
+			m.logCopy(message)
+		}
 		return fates[number] != erased && (fates[number] != vanished || x.isDelivery())
 	})
+}
+
+func (m *mishandling) logCopy(message *protocol.Message) {
+	key, _ := protocol.Property(message.Properties, protocol.PropKeys)
+	id, hasUniqueKey := protocol.Property(message.Properties, protocol.PropUniqKey)
+	if !hasUniqueKey {
+		id = protocol.OffsetMsgID(message.StoreHost, message.PhysicalOffset)
+	}
+
+	stored := results.Violation{Queue: int(message.QueueID), Offset: message.QueueOffset}
+	stored.Details = results.Details{Topic: strings.Clone(message.Topic), Key: strings.Clone(key), MessageID: strings.Clone(id)}
+	sequence := sequenceOf(message.Body)
+	m.stored[sequence] = append(m.stored[sequence], stored)
+}
+
+// compareDetails checks that each violation leads to its message in the broker.
+func (m *mishandling) compareDetails(c *comparison) {
+	for _, v := range c.run.Ledger.Violations {
+		if v.Key == "" || v.SentAt.IsZero() || (v.Kind == results.KindCorrupt) != (v.Field == results.FieldBody) {
+			c.differ("incomplete: %+v", v)
+		}
+
+		copies := m.stored[v.Sequence]
+		isNamed := slices.ContainsFunc(copies, func(s results.Violation) bool {
+			return s.Topic == v.Topic && s.Key == v.Key && s.MessageID == v.MessageID
+		})
+		isLocated := slices.ContainsFunc(copies, func(s results.Violation) bool {
+			return s.Queue == v.Queue && s.Offset == v.Offset
+		})
+
+		// Over gRPC, only a delivery shows where a message is.
+		hasNoLocation := c.client.usesGRPC() && slices.Contains(m.sequences[erased], v.Sequence) && v.Offset < 0
+		if copies != nil && (!isNamed || (!isLocated && !hasNoLocation)) {
+			c.differ("reported %+v, stored %+v", v, copies)
+		}
+	}
 }
 
 func (m *mishandling) compare(c *comparison) {
@@ -199,6 +240,7 @@ func (m *mishandling) compare(c *comparison) {
 	c.wantViolations(results.KindLost, l.Lost, lost)
 	c.wantViolations(results.KindDuplicated, l.Duplicated, m.sequences[duplicated])
 	c.wantViolations(results.KindCorrupt, l.Corrupt, m.sequences[corrupted])
+	m.compareDetails(c)
 
 	c.wantConsistency(results.KindDisappeared, planted(vanished))
 	if !c.client.usesGRPC() { // over gRPC, acknowledgements name no queue, and consumers pop

@@ -82,6 +82,7 @@ func (r *run) conclude(problem error) error {
 	}
 
 	r.evidence = &r.measurement.Evidence
+	r.violations = r.measurement.Violations
 
 	var bugs bug.Recorder
 	bugs.Catch(r.measurement.Conclude)
@@ -135,7 +136,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 		problem = errors.Join(problem, r.logBug(problem))
 	}
 
-	unsaved := errors.Join(r.saveEvidence(), r.writer.Save(r.record), r.writer.Close())
+	unsaved := errors.Join(r.violations.Save(r.dir), r.saveEvidence(), r.writer.Save(r.record), r.writer.Close())
 	if unsaved != nil {
 		problem = errors.Join(problem,
 			i18n.Errorf("saving the result in %s: %w; what was written earlier is still there", r.dir, unsaved))

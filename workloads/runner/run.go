@@ -72,6 +72,7 @@ type run struct {
 	log         *runLog
 	measurement *analysis.Measurement // of record; nil unless this process has coordinated the load
 	evidence    *history.Evidence     // of measurement; it is saved even if the analysis panics
+	violations  results.ViolationList
 }
 
 func newRun(j *Job, observer Observer) *run {

@@ -41,6 +41,8 @@ type Measurement struct {
 	judge.Case
 	history.Evidence
 	Stream *Stream // has read all entries before the evidence
+
+	Violations results.ViolationList // no conclusion depends on them, so a replay has none
 }
 
 // Conclude sets the outages, the faults, the overloads, the thresholds and the verdict of the run. It may

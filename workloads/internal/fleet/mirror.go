@@ -14,7 +14,7 @@ import (
 )
 
 // replacedFiles are the files of a run that are replaced as a whole. The other files are append-only.
-var replacedFiles = []string{results.RunFile, results.LedgerFile}
+var replacedFiles = []string{results.RunFile, results.LedgerFile, results.ViolationsFile}
 
 // fileChange is the new content of one of replacedFiles, or the bytes that were appended to another file.
 type fileChange struct {

@@ -27,6 +27,7 @@ type Ref struct {
 type Start struct {
 	Ref
 	Intended int64
+	Request  Key // the producer and the sequence number of a request, as in the key of a chain
 	// Branches is the set of the branches by which a chain is certain to reach the group.
 	Branches uint64
 	Phase    uint8
@@ -54,6 +55,9 @@ type Received struct{ All, WithoutValue int64 }
 // Journal collects the starts and ends of flows in one generator. It is safe for concurrent use, and allocates only as much
 // as its lists grow between two calls of Take.
 type Journal struct {
+	// OnRequest, if set, gets the value of each request that is about to be sent. The value is valid only during the call.
+	OnRequest func(producer int, sequence int64, group int, value string)
+
 	plan          *workloads.Plan
 	selectors     []Selector
 	results       []place // by group, like branchOffsets

@@ -102,7 +102,12 @@ func (s *Sender) RecordSend(m *driver.Message) {
 			start.Ref = Ref{Group: s.requests[k].group, Key: keyOfValue(value)}
 			start.MayRepeat = s.isStep
 			start.LacksValue = value == ""
+			start.Request = keyOfFirst(m.Producer, m.Sequence+int64(i))
 			s.journal.addStart(start)
+
+			if s.journal.OnRequest != nil {
+				s.journal.OnRequest(m.Producer, m.Sequence+int64(i), int(start.Group), value)
+			}
 		}
 	}
 }

@@ -41,6 +41,8 @@ type groupFlows struct {
 	awaited map[Key]state
 	// young and old are two generations of the flows that have ended, or need not end.
 	young, old map[Key]state
+	// repeated has copies of the first requests that got several results.
+	repeated map[Key]state
 
 	awaitedByPhase          [256]int64
 	ended, several, matched int64 // matched counts every message that belongs to a flow
@@ -50,9 +52,10 @@ type groupFlows struct {
 // state is what is known about one flow.
 type state struct {
 	intended  int64
+	request   Key    // see Start
 	firstCopy uint64 // End.Copy of the first end
 	branches  uint64 // the set of those that have not ended yet
-	latestEnd int64  // of the branches so far
+	latestEnd int64  // of the branches so far, or of the second result
 	sends     int32  // of the first message, without those that had an error
 	isResent  bool   // a step has sent the request more than once, so that several results are not the service's doing
 	phase     uint8
@@ -63,7 +66,9 @@ type state struct {
 func NewTracker(config Config) *Tracker {
 	t := &Tracker{config: config}
 	for _, c := range config.Plan.Consumers {
-		t.groups = append(t.groups, groupFlows{match: c.Match, awaited: map[Key]state{}, young: map[Key]state{}})
+		t.groups = append(t.groups, groupFlows{
+			match: c.Match, awaited: map[Key]state{}, young: map[Key]state{}, repeated: map[Key]state{},
+		})
 	}
 	return t
 }
@@ -119,7 +124,7 @@ func (g *groupFlows) addStart(start Start) error {
 		return errLacksValue(g.match)
 	}
 
-	flow := state{intended: start.Intended, phase: start.Phase, sends: 1, branches: start.Branches}
+	flow := state{intended: start.Intended, request: start.Request, phase: start.Phase, sends: 1, branches: start.Branches}
 	if g.match != nil && g.holderOf(start.Key) != nil { // the keys of chains are unique
 		return g.addRepeat(start)
 	}
@@ -142,6 +147,7 @@ func (g *groupFlows) addRepeat(start Start) error {
 	flow := holder[start.Key]
 	flow.sends++
 	flow.isResent = true
+	flow.request = start.Request                       // the earlier sends may have failed
 	flow.intended = min(flow.intended, start.Intended) // the steps of a join may be in different generators
 	holder[start.Key] = flow
 
@@ -232,7 +238,8 @@ func (t *Tracker) applyEnd(end End) (isKnown bool) {
 		t.config.OnEnd(int(end.Group), int(flow.phase), end.At, time.Duration(end.At-flow.intended))
 	case flow.ends == 1 && !flow.isResent && end.Copy != flow.firstCopy && end.Copy != repeatedCopy:
 		flow.ends = 2
-		group.several++
+		flow.latestEnd = end.At
+		group.addRepeated(end.Key, flow)
 	}
 
 	if _, isAwaited := group.awaited[end.Key]; isAwaited {
@@ -241,6 +248,13 @@ func (t *Tracker) applyEnd(end End) (isKnown bool) {
 		holder[end.Key] = flow
 	}
 	return true
+}
+
+func (g *groupFlows) addRepeated(key Key, flow state) {
+	g.several++
+	if len(g.repeated) < results.MaxViolationsInFile {
+		g.repeated[key] = flow
+	}
 }
 
 // endBranch takes an end in a chain. Only the first end of each awaited branch counts.

@@ -16,6 +16,7 @@ type coder interface {
 	number(*int64)
 	relative(value, base int64) int64 // codes value as its distance from base, and returns it
 	text(*string)
+	bytes(*[]byte) // a reader reuses the array
 	set(*SequenceSet)
 	length(n int) int // codes the length of a list, and returns it
 	failed() bool
@@ -97,6 +98,11 @@ func (w *writer) text(text *string) {
 	w.buf = append(w.buf, *text...)
 }
 
+func (w *writer) bytes(data *[]byte) {
+	w.length(len(*data))
+	w.buf = append(w.buf, *data...)
+}
+
 func (w *writer) set(set *SequenceSet) { w.buf = appendSet(w.buf, set) }
 
 func (w *writer) length(n int) int {
@@ -173,6 +179,19 @@ func (r *reader) text(text *string) {
 	length := r.length(0)
 	*text = string(r.buf[:length])
 	r.buf = r.buf[length:]
+}
+
+func (r *reader) bytes(data *[]byte) {
+	length := r.length(0)
+	*data = append((*data)[:0], r.buf[:length]...)
+	r.buf = r.buf[length:]
+}
+
+func (r *reader) readInt() int { return int(r.relative(0, 0)) }
+
+func (r *reader) readText() (text string) {
+	r.text(&text)
+	return text
 }
 
 // A set is encoded as the number of its pieces (uvarint), followed by the pieces in order:

@@ -2,7 +2,10 @@ package ledger
 
 import (
 	"errors"
+	"iter"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"rmqbench/results"
@@ -75,6 +78,8 @@ func (j *Journal) recordDeliveryOfOthers(
 		receipt.latencyMicros = time.Duration(at - due).Microseconds()
 		receipt.flags |= flagHasKey | flagDelayed.when(isDelayed)
 	}
+
+	j.noteDelivery(message, -1, isCorrupt, at)
 
 	stripe := j.lockStripe(int(receipt.producer))
 	stripe.receipts = append(stripe.receipts, receipt)
@@ -188,8 +193,8 @@ func (s *sender) addDelivery(queue *queueState, seq int64) (isFirstDelivery bool
 	return s.seen.Add(seq)
 }
 
-// countGaps returns how many sequence numbers are missing in the range that all of the sender's queues have covered.
-func (s *sender) countGaps(consumedAll bool) int64 {
+// findGaps returns the sequence numbers that are missing in the range that all of the sender's queues have covered.
+func (s *sender) findGaps(consumedAll bool) iter.Seq2[int64, int64] {
 	var begin int64
 	end := int64(math.MaxInt64)
 	var highest int64
@@ -208,12 +213,9 @@ func (s *sender) countGaps(consumedAll bool) int64 {
 		end = highest
 	}
 
-	missing := max(0, end-begin)
-	for from, to := range s.seen.RangesFrom(begin) {
-		missing -= max(0, min(to, end)-from)
-	}
-
-	return missing
+	var covered SequenceSet
+	covered.AddRange(begin, end)
+	return covered.Minus(&s.seen)
 }
 
 // countGaps returns the gaps of all senders, or -1 if the subscriber is not guaranteed to receive all of a sender's
@@ -225,7 +227,7 @@ func (s *subscriber) countGaps() (gaps int64) {
 	}
 
 	for _, sender := range s.consumption.senders {
-		gaps += sender.countGaps(s.consumedAll)
+		gaps += countNumbers(sender.findGaps(s.consumedAll))
 	}
 	return gaps
 }
@@ -242,6 +244,22 @@ func (s *summarizer) addConsumption(subscriber *subscriberSummary) {
 
 	s.result.ConsumesOnly = true
 	s.result.Identified += consumption.identified
+	if consumption.gaps > 0 {
+		s.listGaps(subscriber)
+	}
+}
+
+// listGaps lists the first messages that countGaps has counted.
+func (s *summarizer) listGaps(subscriber *subscriberSummary) {
+	senders := subscriber.consumption.senders
+	for _, key := range slices.Sorted(maps.Keys(senders)) {
+		for seq := range eachNumber(senders[key].findGaps(subscriber.consumedAll)) {
+			if s.violationCounts[results.KindGap] >= results.MaxViolationsInFile {
+				return
+			}
+			s.addViolation(subscriber.messageViolation(results.KindGap, producerOfKey(key), seq))
+		}
+	}
 }
 
 // SetPositions tells the ledger of a run without producers where a group's queues end, and what the group has committed.

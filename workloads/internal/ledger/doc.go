@@ -37,6 +37,8 @@
 //  8. Summed up. Ledger.Finish (summary.go) counts each missing message as skipped by a rewind, as lost, or as left in its
 //     queue (missing.go).
 //
+// Ledger.ListViolations then adds the key, the ID and the times of each message that has failed a check (notes.go).
+//
 // A run without producers has only steps 3 to 5 (consumeonly.go).
 //
 // If the handlers of a group take time, the ledger also records when each message was first processed (processed.go). A step
@@ -47,6 +49,7 @@
 //
 //   - Memory depends on what is in flight or missing, not on what was sent (SequenceSet). The exception is one bit for each
 //     message of a producer that mixes delayed and other messages, or whose messages are only partly subscribed to.
+//     The notes have a fixed budget (noteStore).
 //   - Recording a message does not allocate in the steady state.
 //   - A message counts as lost only on evidence, and never because time has passed; see summarizer.isLost.
 //   - A first delivery is reported once (Config.OnFirst), and is never retracted.

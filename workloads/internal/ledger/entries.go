@@ -29,6 +29,7 @@ const maxStripes = 31
 type stripe struct {
 	sends, results []sendEntry
 	receipts       []receipt
+	notes          notes
 }
 
 // countStripes returns the number of stripes in a run.
@@ -63,6 +64,7 @@ func (e *Entries) recycleBuffers() {
 		stripe.sends = stripe.sends[:0]
 		stripe.results = stripe.results[:0]
 		stripe.receipts = stripe.receipts[:0]
+		stripe.notes = stripe.notes[:0]
 	}
 
 	select {
@@ -201,10 +203,7 @@ func (e *Entries) sampleLocations() {
 		}
 	}
 
-	// A short burst must not count as a high rate, and a long span must not need much memory.
-	span := min(max(e.span, time.Second/10), time.Second)
-	rateOfAll := results.PerSecond(messages*int64(e.generators), span)
-	e.sample = sample(bits.Len(uint(rateOfAll / maxLocationRate)))
+	e.sample = sample(bits.Len(uint(e.rateOfAll(messages) / maxLocationRate)))
 	if e.sample == 0 {
 		return
 	}
@@ -222,11 +221,34 @@ func (e *Entries) sampleLocations() {
 	}
 }
 
+// rateOfAll returns the rate per second if each generator has as much of something as e.
+func (e *Entries) rateOfAll(count int64) float64 {
+	// A short burst must not count as a high rate, and a long span must not need much memory.
+	span := min(max(e.span, time.Second/10), time.Second)
+	return results.PerSecond(count*int64(e.generators), span)
+}
+
+// limitNotes drops the notes if the locations are sampled, or if the notes exceed one generator's share of maxNoteRate.
+func (e *Entries) limitNotes() {
+	var size int64
+	for i := range e.stripes {
+		size += int64(len(e.stripes[i].notes))
+	}
+	if e.sample == 0 && e.rateOfAll(size) <= maxNoteRate {
+		return
+	}
+
+	for i := range e.stripes {
+		e.stripes[i].notes = e.stripes[i].notes[:0]
+	}
+}
+
 // MarshalBinary returns the encoding of e, and recycles e. The entries are encoded with a coder, like the ledger file, and
 // most numbers are deltas from the previous entry. The error is always nil.
 func (e *Entries) MarshalBinary() ([]byte, error) {
 	if e.generators > 1 {
 		e.sampleLocations()
+		e.limitNotes()
 	}
 
 	w := new(writer)
@@ -261,6 +283,7 @@ func (e *Entries) code(c coder) {
 		stripe := &e.stripes[i]
 		lastSend = codeSendEntries(c, &stripe.sends, lastSend)
 		lastSend = codeSendEntries(c, &stripe.results, lastSend)
+		c.bytes((*[]byte)(&stripe.notes))
 
 		for k := range codeLength(c, &stripe.receipts) {
 			stripe.receipts[k].code(c, lastReceipt)

@@ -131,7 +131,7 @@ func (s *state) code(c coder) {
 	codeBool(c, &s.readAll)
 
 	codeInts(c, &s.foreign, &s.corrupt, &s.misrouted)
-	codeList(c, &s.violations, func(violation *results.Violation) { codeViolation(c, violation) })
+	s.codeViolations(c)
 	codeBool(c, &s.offsetsObserved)
 	codePointers(c, &s.conflicts, func(conflicts *queueConflicts) { conflicts.code(c) })
 }
@@ -225,6 +225,15 @@ func (q *queueConflicts) code(c coder) {
 	c.text(&q.Broker)
 	c.number(&q.Queue)
 	c.set(&q.Offsets)
+}
+
+// codeViolations codes only the examples for run.json, without details, because the file is written in every interval.
+func (s *state) codeViolations(c coder) {
+	list := &s.violations
+	if _, isReader := c.(*reader); !isReader {
+		list = new(results.FirstViolations(s.violations, results.MaxViolations))
+	}
+	codeList(c, list, func(violation *results.Violation) { codeViolation(c, violation) })
 }
 
 func codeViolation(c coder, violation *results.Violation) {

@@ -92,6 +92,7 @@ func (l *Ledger) Import(round []*Entries) error {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
+	l.rotateNotes()
 	for generator, entries := range round {
 		if entries != nil && !l.generators[generator].abandoned {
 			l.addToRound(generator, entries)
@@ -115,6 +116,9 @@ func (l *Ledger) addToRound(index int, entries *Entries) {
 		return
 	}
 	l.round[index] = entries
+	for i := range entries.stripes {
+		l.noteStore.add(entries.stripes[i].notes)
+	}
 
 	generator := &l.generators[index]
 	for _, name := range entries.newBrokers {

@@ -45,7 +45,7 @@ type journalStripe struct {
 	// excluded has the messages in flight that an SQL filter excludes. The filter cannot be evaluated again in
 	// RecordResult, because the memory of the properties may have been reused.
 	excluded map[exclusion]bool
-	_        [40]byte // keeps the locks in separate cache lines
+	_        [16]byte // keeps the locks in separate cache lines
 }
 
 type exclusion struct {
@@ -118,6 +118,7 @@ func (j *Journal) RecordSend(message *driver.Message) {
 	defer stripe.Unlock()
 
 	stripe.sends = appendMerged(stripe.sends, &entry)
+	stripe.notes.addSend(message)
 	for _, subscriber := range j.producers[message.Producer].filtering {
 		stripe.recordExclusions(subscriber, message)
 	}
@@ -185,6 +186,7 @@ func (j *Journal) RecordResult(message *driver.Message, result *driver.Result, h
 	defer stripe.Unlock()
 
 	stripe.results = append(stripe.results, entry)
+	stripe.notes.addResult(message, result)
 
 	for _, subscriber := range j.producers[message.Producer].subscribers {
 		for i := range message.Messages() {
@@ -220,14 +222,21 @@ func (j *Journal) RecordDelivery(index int, message *driver.Received, at int64) 
 		j.recordDeliveryOfOthers(subscriber, message, &id, identityErr, at)
 		return id, true
 	case j.isDamaged(message, identityErr):
+		j.noteDelivery(message, -1, true, at)
 		j.addDelivery(subscriber, message, &noIdentity, flagForeign|flagCorrupt, at)
 		return id, false
 	case errors.Is(identityErr, payload.ErrNoIdentity) || id.Run != j.config.Run || id.Producer >= len(j.producers):
+		if !slices.Contains(j.config.SharedTopics, subscriber.topic) {
+			j.noteDelivery(message, -1, false, at)
+		}
 		j.addDelivery(subscriber, message, &noIdentity, flagForeign, at)
 		return id, false
 	}
 
 	flags := j.compareWithSend(subscriber, message, &id, identityErr)
+	if flags != 0 {
+		j.noteDelivery(message, id.Producer, flags.has(flagCorrupt), at)
+	}
 	j.addDelivery(subscriber, message, &id, flags, at)
 	return id, !flags.has(flagForeign)
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/payload"
 )
@@ -21,6 +22,8 @@ type Config struct {
 	Ordered   bool // check per-key order
 	Queues    int  // number of queues on one broker, over all topics; sizes the offset rings
 
+	// TopicNames has, for each topic of Producers and Groups, its names on the target by their index.
+	TopicNames map[string][]string
 	// SharedTopics has the topics to which other applications send too. Their messages are counted, but are not
 	// violations.
 	SharedTopics []string
@@ -49,6 +52,9 @@ type Config struct {
 	OnExpected func(group, phase int, delayed bool)
 	// OnSkipped is called by Finish for each message that counts as skipped.
 	OnSkipped func(group, phase int, mayBeDelayed bool)
+	// IsOpenRequest reports whether a request may yet be listed for its results, so that its notes are needed. hash is the
+	// payload.KeyHash of the value in Journal.RecordRequest. Only Import calls it, and only for requests of earlier rounds.
+	IsOpenRequest func(group int, hash uint64) bool
 }
 
 // FirstDelivery is the first delivery of a message to a subscriber. It is the earliest delivery in the first round that
@@ -120,6 +126,9 @@ type Ledger struct {
 
 	topics    map[string]*topicRings
 	ringShift int
+
+	noteStore       noteStore
+	finalViolations []results.Violation // of the last Finish
 
 	now int64 // Unix nanoseconds of the last tick or event
 }

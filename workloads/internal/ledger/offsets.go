@@ -70,7 +70,7 @@ func (l *Ledger) checkRepeatedLocation(subscription *subscription, seq int64, re
 	// as a mismatch, whichever copy arrived first. So a comparison that is still due is canceled, and a past one is undone.
 	subscription.setLocationForAck(seq, noLocation)
 	if account.mismatched.Remove(seq) {
-		l.removeViolations(results.KindOffsetMismatch, int(account.producer), seq)
+		l.removeViolation(results.KindOffsetMismatch, int(account.producer), seq)
 	}
 }
 
@@ -342,7 +342,7 @@ func (s *summarizer) reportSkippedOffsets(subscriber *subscriber, queue *queueSt
 			continue
 		}
 
-		for i := range min(length, results.MaxViolations-count) {
+		for i := range min(length, results.MaxViolationsInFile-count) {
 			s.addViolation(subscriber.offsetViolation(results.KindSkippedOffset, queue, from+i))
 		}
 		count += length

@@ -19,6 +19,8 @@ type ReadBack struct {
 	// makes messages readable in the order in which it has stored them. If the read is not Complete, Dispatched therefore
 	// shows which messages it must have seen. It is nil if the read has failed.
 	Dispatched []map[string]int64
+
+	notes notes // of the first altered messages
 }
 
 // NeedsReadBack reports whether an acknowledged message was not delivered to all of its subscribers, or has none.
@@ -70,6 +72,7 @@ func (l *Ledger) RecordReadBack(read *ReadBack) {
 	defer l.callMu.Unlock()
 
 	l.readBack = true
+	l.noteStore.add(read.notes)
 	for producer, account := range l.accounts {
 		account.recordAbsent(&read.Found[producer], l.seenUntil(read, account))
 		l.recordVisible(producer, &read.Found[producer])
@@ -156,7 +159,7 @@ func (l *Ledger) recordDisappeared(found []SequenceSet) {
 		for from, to := range account.receivedMessages().Minus(&found[producer]) {
 			account.disappeared.AddRange(from, to)
 
-			for seq := from; seq < to && len(examples) < results.MaxViolations; seq++ {
+			for seq := from; seq < to && len(examples) < results.MaxViolationsInFile; seq++ {
 				examples = append(examples, withoutLocation(producer, seq))
 			}
 		}

@@ -136,7 +136,12 @@ func (l *Ledger) countUnackedDelivery(subscription *subscription, receipt *recei
 	subscription.unacknowledged++
 
 	// The location is filled in by checkFirstLocation, which may have to wait for the watermark.
-	delivery := unresolvedDelivery{location: noLocation, phase: receipt.phase, delayed: receipt.flags.has(flagDelayed)}
+	delivery := unresolvedDelivery{
+		location: noLocation,
+		at:       receipt.at,
+		phase:    receipt.phase,
+		delayed:  receipt.flags.has(flagDelayed),
+	}
 	l.resolveDelivery(subscription, receipt.sequence, delivery)
 
 	if subscription.account.rolledBack.Has(receipt.sequence) {

@@ -337,9 +337,11 @@ func (l *Ledger) RecordDeadLetter(group int, message *driver.Received) {
 		}
 
 		// A delivery may already have shown that the message is corrupt.
-		isIntact := l.config.Producers[id.Producer].Origin.VerifyDeadLetter(message)
+		origin := &l.config.Producers[id.Producer].Origin
+		isIntact := origin.VerifyDeadLetter(message)
 		if !isIntact && account.altered.Add(id.Sequence) {
 			account.corrupt++
+			l.noteStore.young.addReceived(noteStored, int64(refOf(id.Producer, id.Sequence)), message, origin)
 			l.addViolation(subscription.subscriber.messageViolation(results.KindCorrupt, id.Producer, id.Sequence))
 		}
 	}

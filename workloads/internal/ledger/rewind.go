@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/workloads/driver"
 )
 
@@ -125,11 +126,11 @@ func (l *Ledger) EndRewind(group int, targets map[driver.Queue]int64, previous m
 		next := queue.highest + 1
 		target, wasReset := targets[queue.name()]
 		if !wasReset {
-			queue.completeRewind(next)
+			l.completeRewind(subscriber, queue, next)
 			return
 		}
 
-		queue.completeRewind(target)
+		l.completeRewind(subscriber, queue, target)
 		queue.resetPosition(target, l.now)
 
 		// Messages below the highest one may not have been consumed yet, which only the committed offset shows.
@@ -144,7 +145,7 @@ func (l *Ledger) EndRewind(group int, targets map[driver.Queue]int64, previous m
 }
 
 // completeRewind sets the target of the pending rewind, if there is one.
-func (q *queueState) completeRewind(target int64) {
+func (l *Ledger) completeRewind(subscriber *subscriber, q *queueState, target int64) {
 	rewind := q.lastRewind()
 	if rewind == nil || !rewind.pending {
 		return
@@ -158,6 +159,7 @@ func (q *queueState) completeRewind(target int64) {
 		rewind.replayed.Remove(offset)
 		if q.takeCause(offset) == causeNone {
 			q.duplicated++
+			l.addViolation(subscriber.offsetViolation(results.KindDuplicated, q, offset))
 		}
 	}
 

@@ -16,6 +16,7 @@ import (
 // unresolvedDelivery is a first delivery whose send has no result yet.
 type unresolvedDelivery struct {
 	location location // with which the acknowledgement is to be compared, or noLocation
+	at       int64    // Unix nanoseconds
 	phase    uint8
 	delayed  bool
 	notified bool // Config.OnExpected was called
@@ -189,9 +190,21 @@ func (l *Ledger) recordUnacked(account *account, seq int64, outcome *SequenceSet
 		delete(subscription.awaitingResult, seq)
 		l.resolveDelivery(subscription, seq, delivery)
 		if outcome == &account.rolledBack {
-			l.addViolation(subscription.subscriber.messageViolation(results.KindVisible, int(account.producer), seq))
+			l.reportVisible(subscription, seq, delivery)
 		}
 	}
+}
+
+// reportVisible lists a message that was delivered before its producer had rolled it back.
+func (l *Ledger) reportVisible(subscription *subscription, seq int64, delivery unresolvedDelivery) {
+	message := withoutLocation(int(subscription.account.producer), seq)
+	if delivery.location.hasOffset() {
+		message = l.newObservation(subscription.account.producer, seq, delivery.location)
+	}
+
+	violation := newViolation(results.KindVisible, subscription.subscriber.displayName(), message)
+	violation.ReceivedAt = timeOf(delivery.at)
+	l.addViolation(violation)
 }
 
 // resolveDelivery accounts for the first delivery of a message without an acknowledgement, or stores the delivery

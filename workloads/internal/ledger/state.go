@@ -43,21 +43,24 @@ func (s *state) addViolation(violation results.Violation) {
 	s.violations = s.violationCounts.appendTo(s.violations, violation)
 }
 
-func (s *state) removeViolations(kind string, producer int, seq int64) {
+// removeViolation removes the latest violation of a kind that addViolation has listed for a message.
+func (s *state) removeViolation(kind string, producer int, seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.violations = slices.DeleteFunc(s.violations, func(v results.Violation) bool {
-		return v.Kind == kind && v.Producer == producer && v.Sequence == seq
-	})
-	s.violationCounts = nil
+	for i := len(s.violations) - 1; i >= 0; i-- {
+		if v := &s.violations[i]; v.Sequence == seq && v.Producer == producer && v.Kind == kind {
+			s.violations = slices.Delete(s.violations, i, i+1)
+			s.violationCounts[kind]--
+			return
+		}
+	}
 }
 
 // kindCounts caches how many violations of each kind a list has. It is nil if they have not been counted yet.
 type kindCounts map[string]int
 
-// appendTo appends a violation unless the list has MaxViolations of its kind. The limit is per kind because one failure
-// often causes several kinds, and each kind needs examples.
+// appendTo appends a violation unless the list has MaxViolationsInFile of its kind.
 func (c *kindCounts) appendTo(list []results.Violation, violation results.Violation) []results.Violation {
 	if *c == nil {
 		*c = kindCounts{}
@@ -66,7 +69,7 @@ func (c *kindCounts) appendTo(list []results.Violation, violation results.Violat
 		}
 	}
 
-	if (*c)[violation.Kind] >= results.MaxViolations {
+	if (*c)[violation.Kind] >= results.MaxViolationsInFile {
 		return list
 	}
 
@@ -108,6 +111,15 @@ func (s *state) violationOf(kind string, receipt *receipt) results.Violation {
 	message := s.newObservation(int64(receipt.producer), receipt.sequence, receipt.location)
 	violation := newViolation(kind, s.subscribers[receipt.subscriber].name, message)
 	violation.Retry = receipt.flags.has(flagRetryTopic)
+	violation.ReceivedAt = timeOf(receipt.at)
+
+	// The latency counts from a time in the identity. A due time is a whole millisecond.
+	from := violation.ReceivedAt.Add(-time.Duration(receipt.latencyMicros) * time.Microsecond)
+	if receipt.flags.has(flagDelayed) {
+		violation.DueAt = from.Round(time.Millisecond)
+	} else if hasIdentity := receipt.sequence >= 0; hasIdentity {
+		violation.SentAt = from
+	}
 	return violation
 }
 

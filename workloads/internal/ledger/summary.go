@@ -36,7 +36,9 @@ func (l *Ledger) finishBySubscriber(consumedAll func(subscriber int) bool) resul
 		}
 	}
 
-	return l.summarize()
+	result := l.summarizeFully()
+	l.finalViolations = result.Violations
+	return withExamples(result)
 }
 
 // Interim returns the result of a run in progress, and costs as much as a Save. A message counts as lost if its group is
@@ -65,7 +67,20 @@ func (s *state) summarizeUnfinished() results.Ledger {
 }
 
 // summarize computes the result.
-func (s *state) summarize() results.Ledger {
+func (s *state) summarize() results.Ledger { return withExamples(s.summarizeFully()) }
+
+// withExamples reduces the violations of a result to what the ledger's file has, so that a saved state gives the
+// same result. Only Ledger.ListViolations has details.
+func withExamples(result results.Ledger) results.Ledger {
+	result.Violations = results.FirstViolations(result.Violations, results.MaxViolations)
+	for i := range result.Violations {
+		result.Violations[i].Details = results.Details{}
+	}
+	return result
+}
+
+// summarizeFully computes the result, with up to results.MaxViolationsInFile violations of each kind.
+func (s *state) summarizeFully() results.Ledger {
 	summarizer := newSummarizer(s)
 
 	// The accounts come first, because the number of messages sent bounds the skipped offsets of a queue.

@@ -32,7 +32,8 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *analysis.Measurement
 	// last, because its messages add to the lag.
 	groups := co.inspectGroups()
 	outages := co.collector.History.Outages.All()
-	readErr := co.newLossCheck().Run(ctx, outages)
+	lossCheck := co.newLossCheck()
+	readErr := lossCheck.Run(ctx, outages)
 	consumedAll := make([]bool, len(co.groups))
 	var unreachable bool
 	if co.nodeDeath == nil {
@@ -42,6 +43,10 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *analysis.Measurement
 
 	m := co.collector.Finish(co.plan, co.cfg.Record, consumedAll)
 	run := m.Run
+	co.collector.View(func(a *accounting.Aggregator) {
+		m.Violations = a.ListViolations(run, lossCheck.Missing, lossCheck.MissingCount)
+	})
+
 	run.Ledger.RollbacksPending = co.collector.Ledger.LastRollbackDue().Sub(co.clock.Start) > co.clock.StoppedAt()
 	run.Events = co.events.Results()
 	run.Faults = co.faults.Results()

@@ -170,8 +170,10 @@ func TestViolationsAreNamed(t *testing.T) {
 	plan := simplePlan(100, time.Second)
 	plan.Producers[0].Count = 2
 
+	var intended time.Time
 	tg.plant = func(m *driver.Message) anomaly {
 		if m.Producer == 1 && m.Sequence == 20 {
+			intended = m.Intended
 			return lose
 		}
 		return noAnomaly
@@ -189,6 +191,7 @@ func TestViolationsAreNamed(t *testing.T) {
 
 		v.Offset = 0
 		want := results.Violation{Kind: results.KindLost, Group: "billing", Producer: 1, Sequence: 20, Broker: "broker-a", Queue: 3}
+		want.Details = results.Details{Topic: "orders", SentAt: intended.UTC()}
 		if v != want {
 			t.Errorf("violation %+v, want %+v", v, want)
 		}

@@ -163,12 +163,7 @@ func flagIf(isSet bool, flag uint64) uint64 {
 // IdentityOf is ReadIdentity for a message of any size. It also returns ErrCorrupt if the tag, the keys, the flag, the
 // priority or the message group are not as they were sent. Origin.Verify checks the rest.
 func IdentityOf(r *driver.Received) (id Identity, err error) {
-	if r.Identity == "" {
-		id, err = ReadIdentity(r.Body)
-	} else {
-		id, err = decodeHex(aliasBytes(r.Identity), r.Body)
-	}
-
+	id, err = readIdentityOf(r)
 	switch {
 	case r.Identity != "" && errors.Is(err, ErrNoIdentity):
 		// Only this tool sets the property, so it once held an identity.
@@ -177,6 +172,13 @@ func IdentityOf(r *driver.Received) (id Identity, err error) {
 		return id, ErrCorrupt
 	}
 	return id, err
+}
+
+func readIdentityOf(r *driver.Received) (Identity, error) {
+	if r.Identity == "" {
+		return ReadIdentity(r.Body)
+	}
+	return decodeHex(aliasBytes(r.Identity), r.Body)
 }
 
 // SentBy returns the identity of a message, and whether this run sent it. Its content may be corrupt.

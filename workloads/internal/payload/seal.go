@@ -62,9 +62,13 @@ func (s *Seal) matches(r *driver.Received, sequence int64) bool {
 	}
 
 	needsGroup := s.hasGroup || r.MessageGroup != ""
-	if needsGroup && hashKeys(0, r.MessageGroup) != hashKeys(0, r.Key) {
+	if needsGroup && !AreSameKeys(r.MessageGroup, r.Key) {
 		return false
 	}
+	return s.matchesLabels(r, sequence)
+}
+
+func (s *Seal) matchesLabels(r *driver.Received, sequence int64) bool {
 	return uint8(hashLabels(sequence, r.Tag, r.Key)>>56) == s.labels
 }
 

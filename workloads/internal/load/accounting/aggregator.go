@@ -144,6 +144,9 @@ func (a *Aggregator) newLedger() *ledger.Ledger {
 	cfg.OnProcessed = a.recordProcessed
 	cfg.OnReplay = a.recordReplay
 	cfg.OnSkipped = a.recordSkipped
+	if flow.IsUsedBy(a.plan) {
+		cfg.IsOpenRequest = func(group int, hash uint64) bool { return a.flows.IsOpenRequest(group, hash) }
+	}
 	return ledger.New(cfg)
 }
 

@@ -59,6 +59,31 @@ func (a *Aggregator) Finish(run *results.Run, consumedAll []bool, aborted bool) 
 	return evidence
 }
 
+// ListViolations follows Finish. It returns the violations of the ledger, of the flows and of the
+// read-back with their details, and makes the first of them the examples in run.
+func (a *Aggregator) ListViolations(run *results.Run, missing []results.Violation, missingCount int64) results.ViolationList {
+	others := missing
+	if a.flows != nil {
+		others = slices.Concat(missing, a.flows.Violations())
+	}
+
+	list := results.ViolationList{Rows: a.Ledger.ListViolations(others), Totals: map[string]int64{}}
+	run.Ledger.Violations = results.FirstViolations(list.Rows, results.MaxViolations)
+
+	for _, kind := range slices.Concat(results.ViolationCounts, results.ResultCounts) {
+		if total, ok := run.Ledger.Value("", kind); ok {
+			list.Totals[kind] = total
+		}
+	}
+
+	// The messages of others in a shared topic count as foreign, but are no violations.
+	if len(a.cfg.Layout.LedgerConfig().SharedTopics) == 0 {
+		list.Totals[results.KindForeign] = run.Ledger.Foreign
+	}
+	list.Totals[results.KindMissing] = missingCount
+	return list
+}
+
 // Points returns the timeline if a threshold needs it, and otherwise nil.
 func (a *Aggregator) Points() []results.Point { return a.interval.earlier.Points }
 

@@ -51,6 +51,7 @@ func newClientRecords(cfg Config, c *clock.Run) *clientRecords {
 	records.journal = ledger.NewJournal(journal)
 	if flow.IsUsedBy(plan) {
 		records.flows = flow.NewJournal(plan, cfg.Layout.Selectors())
+		records.flows.OnRequest = records.journal.RecordRequest
 	}
 
 	if reporter, ok := cfg.Driver.(driver.ErrorReporter); ok {

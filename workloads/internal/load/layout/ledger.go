@@ -12,12 +12,18 @@ import (
 
 // LedgerConfig describes the run to the ledger and to the generators' journals. The caller adds the callbacks.
 func (l *Layout) LedgerConfig() ledger.Config {
+	names := map[string][]string{}
+	for name, topics := range l.Topics {
+		names[name] = topics.Names
+	}
+
 	return ledger.Config{
 		Run:          l.Run,
 		Producers:    l.ledgerProducers(),
 		Groups:       l.ledgerGroups(),
 		Ordered:      ChecksOrder(l.Plan),
 		Queues:       l.TotalQueues(),
+		TopicNames:   names,
 		SharedTopics: l.sharedTopics(),
 		Generators:   l.Generators,
 	}
@@ -55,8 +61,11 @@ func (l *Layout) Identify(r *driver.Received) (payload.Identity, error) {
 	if err != nil {
 		return id, err
 	}
-	return id, l.origins[id.Producer%len(l.origins)].Verify(r, &id)
+	return id, l.OriginOf(id.Producer).Verify(r, &id)
 }
+
+// OriginOf returns the origin of the producer with a number in the run.
+func (l *Layout) OriginOf(producer int) *payload.Origin { return l.origins[producer%len(l.origins)] }
 
 // ledgerProducers lists the producer instances of all generators, generator by generator. If some producer groups
 // are ordered, only these groups are checked for order.

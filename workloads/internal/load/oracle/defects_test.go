@@ -151,7 +151,7 @@ var defects = []defect{
 		effect: "messages that a consumer-only run has not reached count as gaps",
 		mutation: mutation.Mutation{
 			Package: inLedger,
-			Func:    "sender.countGaps",
+			Func:    "sender.findGaps",
 			Old:     "$consumedAll || len($s.byQueue) == 0",
 			New:     "§ || ACTIVE",
 		},

@@ -2,6 +2,7 @@ package oracle
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 )
 
@@ -82,6 +83,9 @@ type answer struct {
 	value   string   // in the place of the match, or ""
 	isOld   bool     // it was stored before the run
 }
+
+// messageID returns the ID that the producer of m gets with its result.
+func (m *message) messageID() string { return fmt.Sprintf("ID-%d-%d", m.producer, m.sequence) }
 
 // scheduled returns when the send of m was due.
 func (m *message) scheduled() time.Duration { return m.intended + m.waited }

@@ -412,7 +412,15 @@ func property(all []driver.Property, name string) string {
 
 func (s *send) result(o driver.Outcome, code int32) driver.Result {
 	remark := "remark " + strconv.Itoa(int(code))
-	return driver.Result{Outcome: o, Code: code, Remark: remark, Broker: s.queue.broker, Queue: int32(s.queue.queue), Offset: -1}
+
+	var ids []string
+	for _, c := range s.contents {
+		ids = append(ids, c.message.messageID())
+	}
+	return driver.Result{
+		Outcome: o, Code: code, Remark: remark, Broker: s.queue.broker, Queue: int32(s.queue.queue), Offset: -1,
+		MessageID: strings.Join(ids, ","),
+	}
 }
 
 func (s *send) logArrival() {

@@ -144,6 +144,12 @@ func (r *reference) checkConsumerOnlyLedger(firsts []receipt) {
 		slices.Contains(listed, "lost") && slices.Contains(listed, "acked") && !slices.Contains(listed, "received"), "lost and acked")
 
 	for _, v := range n.list("violations") {
+		r.checkDetails(v, r.receipts)
+		if v.text("kind") == "gaps" {
+			v.requireExample(some(r.messages, func(m *message) bool { return v.names(m) && m.copies == 0 }), "kind", "group")
+			continue
+		}
+
 		v.requireExample(some(r.receipts, func(d receipt) bool {
 			return v.locates(d.place) && (d.anonymous || v.names(d.message)) &&
 				((v.text("kind") == "corrupt" && d.corrupt) || !r.isFirst(d))

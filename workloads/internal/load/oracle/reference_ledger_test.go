@@ -372,9 +372,13 @@ func (r *reference) checkViolations(ledger node) {
 			holds = holds && some(deliveries, func(d receipt) bool { return d.at < d.due })
 		case "visible":
 			holds = holds && named[0].rollsBack && (deliveries != nil || (group == "" && named[0].copies > 0))
-		case "disappeared":
+		case "disappeared", "missing":
 			holds = holds && named[0].copies == 0
+		case "noResult", "severalResults":
+			holds = holds && r.isTrueOfRequest(kind, named[0])
 		}
+
+		r.checkDetails(v, own)
 
 		v.requireExample(holds, "kind", "group", "retry")
 		if e := v.child("earlier"); e.exists() {
@@ -384,6 +388,10 @@ func (r *reference) checkViolations(ledger node) {
 
 	for _, kind := range []string{"lost", "corrupt", "early", "outOfOrder", "disappeared", "offsetConflicts"} {
 		ledger.require("violations", examples[kind] == min(100, ledger.count(kind)), "an example for each of "+kind)
+	}
+	for _, kind := range []string{"noResult", "severalResults"} {
+		total := sum(ledger.list("groups"), func(g node) int { return g.child("matches").count(kind) })
+		ledger.require("violations", examples[kind] == min(100, total), "an example for each of "+kind)
 	}
 }
 

@@ -57,7 +57,7 @@ func (s *scan) addMessage(ctx context.Context, topic string, m *driver.Received)
 		next[driver.Queue{Broker: m.Broker, ID: m.Queue}] = m.Offset + 1
 	}
 	if isAltered {
-		s.read.Altered[id.Producer].Add(id.Sequence)
+		s.read.AddAltered(m, &id, s.layout.OriginOf(id.Producer))
 	}
 	if err == nil || isAltered {
 		s.read.Found[id.Producer].Add(id.Sequence)

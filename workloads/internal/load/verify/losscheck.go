@@ -53,6 +53,10 @@ type LossCheck struct {
 	// LimitsRate is for a cluster that others use, which is read no faster than the load has written to it. Otherwise only
 	// the number of reads in flight is limited.
 	LimitsRate bool
+
+	// Run sets these fields to the first messages that are missing after any fault or outage, and to the number of all.
+	Missing      []results.Violation
+	MissingCount int64
 }
 
 // IsReadFailure reports whether an error of LossCheck.run means that the target did not serve the read.
@@ -276,9 +280,7 @@ func (c *LossCheck) recordMissing(ctx context.Context, f *drive.WatchedFault, fo
 				}
 
 				missing.Add(seq)
-				if len(f.Missing) < results.MaxViolations {
-					f.Missing = append(f.Missing, c.locateMissing(ctx, producer, seq))
-				}
+				c.listMissing(ctx, f, producer, seq)
 			}
 		}
 
@@ -287,6 +289,31 @@ func (c *LossCheck) recordMissing(ctx context.Context, f *drive.WatchedFault, fo
 	}
 
 	f.MissingCount = results.CountedIf(count, isComplete)
+}
+
+// listMissing adds a missing message to the examples of its fault and to c.Missing, as far as they have room.
+func (c *LossCheck) listMissing(ctx context.Context, f *drive.WatchedFault, producer int, seq int64) {
+	at := results.Missing{Queue: -1, Offset: -1}
+	if len(f.Missing) < results.MaxViolations {
+		located := c.locateMissing(ctx, producer, seq)
+		f.Missing = append(f.Missing, located)
+		if located.Broker != "" {
+			at = located
+		}
+	}
+
+	c.MissingCount++
+	if len(c.Missing) < results.MaxViolationsInFile {
+		c.Missing = append(c.Missing, results.Violation{
+			Kind:       results.KindMissing,
+			Producer:   producer,
+			Sequence:   seq,
+			Broker:     at.Broker,
+			Queue:      at.Queue,
+			Offset:     at.Offset,
+			TopicIndex: at.TopicIndex,
+		})
+	}
 }
 
 // groupOfProducer returns the producer group of a producer, which is given by its number in the run.
