@@ -67,7 +67,7 @@ func TestSave(t *testing.T) {
 
 	text := reporttest.CheckPage(t, "saved", page)
 	for _, want := range []string{"INVALID", "The generator was late", "? missed", "812 ms", "Messages lost",
-		"of 17,030 acknowledged", "71,234",
+		"of 17,030 acknowledged", "sequence 71234",
 		"rmqbench run flashsale.yaml --profile go-single --driver client-go --set phases.rush.rate=2000", "ASYNC_FLUSH"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the page does not say %q", want)

@@ -58,6 +58,11 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	if len(sum.Violations) > 0 {
 		section.Tables = slices.Insert(section.Tables, 0, violationTable(l, sum.Violations))
 	}
+	if hasViolationsFile(rec) {
+		section.Caveats = append(section.Caveats,
+			l.Sprintf("The file %s in the run's directory lists up to %s violations of each kind.",
+				results.ViolationsFile, locale.Count(results.MaxViolationsInFile)))
+	}
 	return section
 }
 
@@ -250,83 +255,4 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	}
 
 	return table
-}
-
-// maxViolationRows is how many violations a report lists; run.json has more.
-const maxViolationRows = 20
-
-func violationTable(l locale.Language, all []results.Violation) doc.Table {
-	caption := l.Sprintf("Violations")
-	if len(all) > maxViolationRows {
-		caption = l.Sprintf("The first %d violations; run.json has %d", maxViolationRows, len(all))
-		all = firstOfEachKind(all, maxViolationRows)
-	}
-
-	table := doc.Table{
-		Caption:     caption,
-		TextColumns: 3,
-		Head:        l.Headings("Kind", "Group", "Broker", "Queue", "Offset", "Producer", "Sequence"),
-	}
-
-	withEarlier := slices.ContainsFunc(all, func(v results.Violation) bool { return v.Earlier != results.Observation{} })
-	if withEarlier {
-		table.Head = append(table.Head, l.Sprintf("Contradicts"))
-	}
-
-	for _, v := range all {
-		cells := []any{l.Lower(ledgerLabel(l, v.Kind)), locale.Clean(v.Group), locale.Clean(v.Broker), queueName(l, v),
-			doc.Count(v.Offset), doc.Int(v.Producer), doc.Count(v.Sequence)}
-		if withEarlier {
-			cells = append(cells, describeEarlier(l, v))
-		}
-		table.Add(cells...)
-	}
-
-	return table
-}
-
-// firstOfEachKind returns n violations: the first of each kind, then the second of each, and
-// so on, in their original order.
-func firstOfEachKind(all []results.Violation, n int) (out []results.Violation) {
-	seen := map[string]int{}
-	ranks := make([]int, len(all))
-	for i := range all {
-		ranks[i] = seen[all[i].Kind]*len(all) + i
-		seen[all[i].Kind]++
-	}
-
-	last := slices.Sorted(slices.Values(ranks))[n-1]
-	for i := range all {
-		if ranks[i] <= last {
-			out = append(out, all[i])
-		}
-	}
-
-	return out
-}
-
-func describeEarlier(l locale.Language, v results.Violation) string {
-	switch e := v.Earlier; {
-	case e == results.Observation{}:
-		return locale.None
-	case v.Kind == results.KindOffsetMismatch:
-		return l.Sprintf("acknowledged at %s/%d, offset %s", locale.Clean(e.Broker), e.Queue, locale.Count(e.Offset))
-	case v.Kind == results.KindOutOfOrder:
-		return l.Sprintf("handled after sequence %s from %s/%d", locale.Count(e.Sequence), locale.Clean(e.Broker), e.Queue)
-	case v.Kind == results.KindOffsetConflict:
-		return l.Sprintf("producer %d, sequence %s", e.Producer, locale.Count(e.Sequence))
-	}
-
-	return l.Sprintf("fetched after offset %s", locale.Count(v.Earlier.Offset))
-}
-
-// queueName returns the queue ID, marked if it belongs to the group's retry topic.
-func queueName(l locale.Language, v results.Violation) doc.Cell {
-	if v.Retry {
-		return doc.Int(v.Queue).WithText(l.Sprintf("%d (retry)", v.Queue))
-	}
-	if v.TopicIndex != nil {
-		return doc.Int(v.Queue).WithText(l.Sprintf("%d (topic %d)", v.Queue, *v.TopicIndex))
-	}
-	return doc.Int(v.Queue)
 }
