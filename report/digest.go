@@ -73,6 +73,7 @@ func addMessages(d *doc.Digest, worst *results.Record, runs ...*results.Run) {
 	d.Section(title, func(w *doc.TextWriter) {
 		present.WriteMessages(w, "  ", runs...)
 		w.Bullets(details...)
+		w.Bullets(present.ViolationExamples(l, worst)...)
 	})
 }
 

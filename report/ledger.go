@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )
@@ -58,7 +59,7 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	if len(sum.Violations) > 0 {
 		section.Tables = slices.Insert(section.Tables, 0, violationTable(l, sum.Violations))
 	}
-	if hasViolationsFile(rec) {
+	if present.HasViolationsFile(rec) {
 		section.Caveats = append(section.Caveats,
 			l.Sprintf("The file %s in the run's directory lists up to %s violations of each kind.",
 				results.ViolationsFile, locale.Count(results.MaxViolationsInFile)))

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )
@@ -14,7 +15,7 @@ func TestViolationExamples(t *testing.T) {
 	t.Parallel()
 
 	rec := &results.Record{Dir: t.TempDir()}
-	if got := violationExamples(locale.English, rec); got != nil {
+	if got := present.ViolationExamples(locale.English, rec); got != nil {
 		t.Errorf("without violations: %q", got)
 	}
 
@@ -30,7 +31,7 @@ func TestViolationExamples(t *testing.T) {
 			"(key k, message ID 7F00, topic t, broker-a queue 1 offset 12345, sent at 00:00:01.500 UTC).",
 		"Group g never received an acknowledged message (producer 0, sequence 7).",
 	}
-	if got := violationExamples(locale.English, rec); !slices.Equal(got, want) {
+	if got := present.ViolationExamples(locale.English, rec); !slices.Equal(got, want) {
 		t.Errorf("without a file: got %q, want %q", got, want)
 	}
 
@@ -38,7 +39,7 @@ func TestViolationExamples(t *testing.T) {
 		t.Fatal(err)
 	}
 	want = append(want, "The violations are listed in "+filepath.Join(rec.Dir, results.ViolationsFile)+".")
-	if got := violationExamples(locale.English, rec); !slices.Equal(got, want) {
+	if got := present.ViolationExamples(locale.English, rec); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

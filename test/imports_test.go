@@ -70,7 +70,7 @@ var importRules = []struct{ from, to string }{
 	{"~~/observe", stagePackages + "~~/collect ~~/drive"},
 	{"~~/verify", stagePackages + "~~/collect ~~/drive ~~/observe ~~/readback"},
 	{"~~/lag", "~/history workloads/driver results"},
-	{"~~/search", "~/history workloads results"},
+	{"~~/search", "~/history workloads results ~/analysis/backlog"},
 	{"~~/provision", "~~/layout ~/resources workloads workloads/driver results"},
 	{"~~/readback", enginePackages + "~~/layout ~/ledger profiles/faults"},
 	{"~~/probe", enginePackages + "~~/clock ~~/layout ~/history"},

@@ -28,7 +28,8 @@ func newAnswer(l locale.Language, c *results.Capacity) answer {
 	switch verdict := c.Verdict(); {
 	case !c.Violation.IsZero():
 		violation := l.Sprintf("Messages were lost or damaged: %s.", l.Message(c.Violation))
-		return answer{results.Invalid, "✗", l.Sprintf("Failed"), l.Paragraph(violation, a.sentence)}
+		list := l.Sprintf("That run lists them in %s.", results.ViolationsFile)
+		return answer{results.Invalid, "✗", l.Sprintf("Failed"), l.Paragraph(violation, list, a.sentence)}
 	case !c.Abort.IsZero():
 		cause := l.Sprintf("A threshold with `abortOnFail` has ended the search: %s.", l.Message(c.Abort))
 		advice := l.Sprintf("If the load was the cause, search again with a lower `--max-rate`.")

@@ -45,13 +45,18 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 func (c *Comparison) writeMessages(w *doc.TextWriter) {
 	if len(c.variants) >= manyVariants {
 		present.WriteMessages(w, "  ", runsOf(c.allRuns())...)
-		return
+	} else {
+		for _, v := range c.variants {
+			w.Paragraph(v.label, "  ")
+			present.WriteMessages(w, "    ", runsOf(v.runs)...)
+		}
 	}
 
-	for _, v := range c.variants {
-		w.Paragraph(v.label, "  ")
-		present.WriteMessages(w, "    ", runsOf(v.runs)...)
+	var recs []*results.Record
+	for _, run := range c.allRuns() {
+		recs = append(recs, run.Record)
 	}
+	w.Bullets(present.FirstViolationExamples(c.l, recs)...)
 }
 
 // leadWithResult puts the verdict on the runs in front of the conclusion of the comparison.

@@ -29,6 +29,7 @@ func (g *Gate) Text(o tty.Options) string {
 	digest.Section(g.l.Sprintf("Messages of all runs"), func(w *doc.TextWriter) {
 		present.WriteMessages(w, "  ", present.RunsOf(g.judged)...)
 		w.Bullets(g.explainSendErrors()...)
+		w.Bullets(present.FirstViolationExamples(g.l, g.judged)...)
 	})
 
 	var notes []string

@@ -37,6 +37,7 @@ func TestRecordedHistories(t *testing.T) {
 			want := readCase(t, base+".yaml").Expect
 			run := reanalyse(t, archive)
 
+			checkSummary(t, run)
 			checkVerdict(t, run, want)
 			checkOutages(t, run, results.Producers, want.Producers)
 			checkOutages(t, run, results.Consumers, want.Consumers)

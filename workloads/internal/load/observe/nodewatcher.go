@@ -123,7 +123,8 @@ func (w *NodeWatcher) recordVersion(node results.NodeState, notBefore, now time.
 		From:      now,
 		To:        now,
 	}
-	w.recordChange(event, string(event.Kind), now, i18n.Coded("node.version", "node %s now runs version %s", node.Name, node.Version))
+	text := i18n.Coded("node.version", "node %s now runs version %s", node.Name, node.Version)
+	w.recordChange(event, string(event.Kind), now, text)
 }
 
 func (w *NodeWatcher) recordChange(event history.Event, what string, at time.Duration, text i18n.Message) {
