@@ -3,6 +3,7 @@ package report
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,7 +49,7 @@ func TestEveryKindOfViolationHasASentence(t *testing.T) {
 	t.Parallel()
 
 	for _, kind := range slices.Concat(results.ViolationCounts, results.ResultCounts) {
-		if describeViolation(locale.English, &results.Violation{Kind: kind}) == kind {
+		if strings.HasPrefix(present.ExampleSentence(locale.English, &results.Violation{Kind: kind}), kind) {
 			t.Errorf("%s has none", kind)
 		}
 	}

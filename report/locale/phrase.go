@@ -66,7 +66,8 @@ func subjectPhrase(l Language, m results.Metric) string {
 		"send.errorRate": l.Sprintf("send error rate"), "send.count": l.Sprintf("acknowledged sends"),
 		"receive.count": l.Sprintf("received messages"), "flow.count": l.Sprintf("completed flows"),
 		"." + results.MetricConsumeRate: l.Lower(l.Sprintf("Consumption rate")),
-		".drainRate":                    l.Lower(l.Sprintf("Drain rate")), ".nodes.peakAnonBytes": l.Sprintf("peak memory of the nodes"),
+		".drainRate":                    l.Lower(l.Sprintf("Drain rate")),
+		".nodes.peakAnonBytes":          l.Sprintf("peak memory of the nodes"),
 	}
 	return cmp.Or(common[m.Operation+"."+m.Suffix], l.Lower(PhaseMetricLabel(l, m)))
 }
