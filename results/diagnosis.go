@@ -11,7 +11,7 @@ type Diagnosis struct {
 	Limitation i18n.Message `json:"limitation,omitzero"`
 }
 
-// Finding is one thing that was wrong in a run: what was observed, and the causes that fit.
+// Finding is one thing that was wrong in a run: what was observed, and its cause if that was shown.
 type Finding struct {
 	// Symptom is what the messages have suffered. It is empty if a route shows a cause whose effect was not measured.
 	Symptom Symptom `json:"symptom,omitempty"`
@@ -22,17 +22,15 @@ type Finding struct {
 	// single slave, queue or member.
 	Part  string `json:"part,omitempty"`
 	Phase string `json:"phase,omitempty"` // in which the evidence was measured
-	// FromMillis and ToMillis bound the intervals with the symptom, and count from the start of the load. Both are 0 if the
+	// FromMillis and ToMillis bound one episode with the symptom, and count from the start of the load. Both are 0 if the
 	// finding is about the whole phase.
 	FromMillis int64 `json:"fromMillis,omitempty"`
 	ToMillis   int64 `json:"toMillis,omitempty"`
 	// Stages are those in which the messages were delayed or rejected, as far as the evidence tells.
 	Stages []Stage `json:"stages,omitempty"`
 
-	// Cause is the only cause that fits the evidence, or else CauseUnexplained. In the latter case, Candidates has up to three
-	// causes that fit, the most likely first, and NextStep says how to tell them apart.
-	Cause      Cause   `json:"cause"`
-	Candidates []Cause `json:"candidates,omitempty"`
+	// Cause is CauseUnexplained unless something that was measured speaks for one cause.
+	Cause Cause `json:"cause"`
 
 	What     i18n.Message `json:"what"` // a short statement that does not repeat Where
 	Evidence i18n.Message `json:"evidence"`
@@ -63,8 +61,11 @@ const WholeCluster = "cluster"
 // Cause is the kind of a Finding.
 type Cause string
 
-// CauseUnexplained means that no cause fits the evidence, or that several do.
+// CauseUnexplained means that the evidence shows no single cause.
 const CauseUnexplained Cause = "unexplained"
+
+// CauseEvent means that the symptom began during a known event, such as a restart. Finding.Where is the node of the event.
+const CauseEvent Cause = "event"
 
 // The causes on the way to a broker.
 const (
@@ -78,7 +79,6 @@ const (
 const (
 	CauseDisk         Cause = "disk" // writes, flushes or reads are slow or stall
 	CauseDiskFull     Cause = "diskFull"
-	CauseMemory       Cause = "memory" // the machine or container lacks memory, so that it reclaims pages or swaps
 	CauseBrokerCPU    Cause = "brokerCPU"
 	CausePauses       Cause = "pauses"     // the whole process pauses, as for garbage collection
 	CauseOpenFiles    Cause = "openFiles"  // the process can open no more files or connections

@@ -28,9 +28,8 @@ type answer struct {
 		Rate       float64
 		Bottleneck string
 		Finding    struct {
-			Cause      results.Cause
-			Where      string
-			Candidates []results.Cause
+			Cause results.Cause
+			Where string
 		}
 	}
 	Limit struct {
@@ -179,9 +178,6 @@ func (o outcome) String() string {
 		"%-11s %-34s truth %3.0f found %4.0f ratio %.2f in %3.0f s | %2d steps, %3.0f s above | %s | %s: %s/%s/%s",
 		o.name(), o.variant, o.truth, result.Rate, o.ratios()[0], o.duration.Seconds(), len(o.answer.Limit.Steps), secondsAbove,
 		o.overload, o.gradeBottleneck(), result.Bottleneck, result.Finding.Cause, result.Finding.Where)
-	if len(result.Finding.Candidates) > 0 {
-		line += fmt.Sprint(" ", result.Finding.Candidates)
-	}
 	if o.brokerDown > 0 {
 		found := o.answer.BrokerDown.Rate
 		line += fmt.Sprintf(" | broker down: truth %.0f found %.0f ratio %.2f", o.brokerDown, found, found/o.brokerDown)

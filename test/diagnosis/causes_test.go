@@ -35,7 +35,7 @@ var developmentCauses = []cause{
 	{"backlogReplay", threeSizes, slowTraffic, replayCauses, replayBacklog},
 	{"packetLoss", threeSizes, slowTraffic, trueCauses{results.CausePacketLoss: nil}, losePackets},
 	{"bandwidthLimit", allSizes, slowTraffic, trueCauses{results.CauseBandwidth: nil}, limitBandwidth},
-	{"memoryLimit", allSizes, slowSends, trueCauses{results.CauseMemory: nil}, limitMemory},
+	{"memoryLimit", allSizes, slowSends, trueCauses{"memory": nil}, limitMemory}, // no finding can name it
 	{"fullDisk", threeSizes, failingSends, trueCauses{results.CauseDiskFull: nil}, fillDisk},
 	{"unregistered", threeSizes, missingSends, trueCauses{results.CauseUnregistered: nil}, unregisterBroker},
 	{"clockSkew", threeSizes, nil, trueCauses{results.CauseClock: nil}, skewClock},

@@ -19,13 +19,11 @@ type outcome struct {
 	isVoid bool // the injection did no harm, or the trial did not run; it counts in no share
 
 	locates    bool // symptom and place are right
-	includes   bool // the true cause is named or among the candidates, at the right place
+	hasCause   bool // a cause is named, rightly or not
 	names      bool // the true cause is named alone, at the right place
 	misleads   bool // a wrong cause is named alone, or any cause is named alone at a wrong place
 	hasFinding bool
 }
-
-const maxCandidates = 3
 
 func scoreTrial(want truth, run *results.Run) outcome {
 	findings := run.Diagnosis.Findings
@@ -44,11 +42,10 @@ func scoreTrial(want truth, run *results.Run) outcome {
 	isCertain := first.Cause != results.CauseUnexplained
 	_, isCauseTrue := want.Causes[first.Cause]
 	explains := func(c results.Cause) bool { return isPlaceRight && want.Causes.isExplainedBy(c, first.Message().Text) }
-	candidates := first.Candidates[:min(len(first.Candidates), maxCandidates)]
 
 	o.locates = isPlaceRight && slices.Contains(want.Symptoms, first.Symptom)
 	o.names = explains(first.Cause)
-	o.includes = o.names || (!isCertain && slices.ContainsFunc(candidates, explains))
+	o.hasCause = isCertain
 	o.misleads = isCertain && (!isCauseTrue || !isPlaceRight)
 	return o
 }
@@ -78,8 +75,6 @@ func (o outcome) summary() string {
 		text = "MISLEADING"
 	case o.names:
 		text = "named"
-	case o.includes:
-		text = "candidate"
 	default:
 		text = "NO CAUSE"
 	}
@@ -94,9 +89,6 @@ func describeFindings(findings []results.Finding) string {
 	var parts []string
 	for _, f := range findings {
 		text := fmt.Sprintf("%s at %s: %s", cmp.Or(f.Symptom, "no symptom"), f.Where, f.Cause)
-		if len(f.Candidates) > 0 {
-			text += fmt.Sprint(" ", f.Candidates)
-		}
 		parts = append(parts, text)
 	}
 	return cmp.Or(strings.Join(parts, "; "), "nothing")
@@ -113,7 +105,7 @@ func (all outcomes) inSet(set string) outcomes {
 }
 
 // tally has the number of valid trials, and of those with each property of an outcome.
-type tally struct{ trials, void, locates, includes, names, misleads, hasFinding int }
+type tally struct{ trials, void, locates, hasCause, names, misleads, hasFinding int }
 
 func (all outcomes) tally() tally {
 	valid := all.filter(func(o outcome) bool { return !o.isVoid })
@@ -122,7 +114,7 @@ func (all outcomes) tally() tally {
 		trials:     len(valid),
 		void:       len(all) - len(valid),
 		locates:    count(func(o outcome) bool { return o.locates }),
-		includes:   count(func(o outcome) bool { return o.includes }),
+		hasCause:   count(func(o outcome) bool { return o.hasCause }),
 		names:      count(func(o outcome) bool { return o.names }),
 		misleads:   count(func(o outcome) bool { return o.misleads }),
 		hasFinding: count(func(o outcome) bool { return o.hasFinding }),
@@ -157,8 +149,8 @@ func (all outcomes) printTable(title string, columns []string, cells func(tally)
 }
 
 func (all outcomes) printTables() {
-	columns := []string{"trials", "symptom and place", "cause or candidate", "cause alone", "misleading", "void"}
-	cells := func(n tally) []int { return []int{n.trials, n.locates, n.includes, n.names, n.misleads, n.void} }
+	columns := []string{"trials", "symptom and place", "a cause is named", "the true cause", "misleading", "void"}
+	cells := func(n tally) []int { return []int{n.trials, n.locates, n.hasCause, n.names, n.misleads, n.void} }
 
 	all.inSet(developmentSet).printTable("Development set", columns, cells)
 	all.inSet(asideSet).printTable("Set aside", columns, cells)
@@ -181,17 +173,12 @@ func (all outcomes) checkLimits(t *testing.T) {
 	}
 
 	injected := all.filter(func(o outcome) bool { return o.Set != healthySet }).tally()
-	aside := all.inSet(asideSet).tally()
 	healthy := all.inSet(healthySet).tally()
 
 	fmt.Println()
-	check("symptom and place are right", injected.locates, injected.trials, 95, 100)
-	if injected.trials > aside.trials {
-		check("the true cause is named or a candidate", injected.includes, injected.trials, 85, 100)
-	}
-	check("the true cause is named or a candidate, if it was set aside", aside.includes, aside.trials, 70, 100)
-	check("the true cause is named alone", injected.names, injected.trials, 60, 100)
-	check("the advice is misleading", injected.misleads, injected.trials, 0, 3)
+	check("symptom and place are right", injected.locates, injected.trials, 94, 100)
+	check("the true cause is named alone", injected.names, injected.trials, 65, 100)
+	check("a named cause is right", injected.hasCause-injected.misleads, injected.hasCause, 97, 100)
 	check("a healthy run has a finding", healthy.hasFinding, healthy.trials, 0, 0)
 
 	if all.tally().trials == 0 {

@@ -12,7 +12,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// recordedCase is a YAML file in testdata. The test uses only Expect; the other keys tell a reader how the run was made.
+// recordedCase is a YAML file in testdata. The test uses Expect and Steps; the other keys tell a reader how the run was made.
 type recordedCase struct {
 	Done      string      `yaml:"done"`
 	Corrected string      `yaml:"corrected"` // why the expectation was changed after the run
@@ -34,7 +34,8 @@ func TestRecordedHistories(t *testing.T) {
 		t.Run(filepath.Base(base), func(t *testing.T) {
 			t.Parallel()
 
-			want := readCase(t, base+".yaml").Expect
+			recorded := readCase(t, base+".yaml")
+			want := recorded.Expect
 			run := reanalyse(t, archive)
 
 			checkSummary(t, run)
@@ -42,6 +43,7 @@ func TestRecordedHistories(t *testing.T) {
 			checkOutages(t, run, results.Producers, want.Producers)
 			checkOutages(t, run, results.Consumers, want.Consumers)
 			checkLengthsAgree(t, run)
+			checkBlame(t, run, recorded)
 		})
 	}
 }

@@ -36,8 +36,8 @@ func TestBottleneck(t *testing.T) {
 
 	sends := &results.Miss{Kind: results.MissPendingSends}
 	backlog := &results.Miss{Kind: results.MissBacklog, Group: "billing"}
-	slowSends := func(where string, cause results.Cause, candidates ...results.Cause) results.Finding {
-		return results.Finding{Symptom: results.SymptomSlowSends, Where: where, Cause: cause, Candidates: candidates}
+	slowSends := func(where string, cause results.Cause, stages ...results.Stage) results.Finding {
+		return results.Finding{Symptom: results.SymptomSlowSends, Where: where, Cause: cause, Stages: stages}
 	}
 	slowGroup := func(name string) results.Finding {
 		return results.Finding{Symptom: results.SymptomSlowDelivery, Where: name, Cause: results.CauseConsumerThreads}
@@ -53,9 +53,9 @@ func TestBottleneck(t *testing.T) {
 		"all disks":  {limitedBy(sends, slowSends(all, results.CauseDisk)), results.BottleneckBrokers},
 		"one disk":   {limitedBy(sends, slowSends("broker-b", results.CauseDisk)), results.BottleneckOther},
 		"a link":     {limitedBy(sends, slowSends(all, results.CauseBandwidth)), results.BottleneckOther},
-		"disk or CPU": {limitedBy(sends, slowSends(all, unexplained, results.CauseDisk, results.CauseBrokerCPU)),
+		"inside the brokers": {limitedBy(sends, slowSends(all, unexplained, results.StageQueue, results.StageStore)),
 			results.BottleneckBrokers},
-		"disk or link": {limitedBy(sends, slowSends(all, unexplained, results.CauseDisk, results.CauseBandwidth)),
+		"inside or on the way": {limitedBy(sends, slowSends(all, unexplained, results.StageNetwork, results.StageQueue)),
 			results.BottleneckUnknown},
 		"a busy machine": {limitedBy(sends, slowSends("generator", results.CauseGenerator)), results.BottleneckGenerator},
 		"a late generator": {limitedBy(&results.Miss{Kind: results.MissGenerator}, slowSends(all, results.CauseDisk)),

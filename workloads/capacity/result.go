@@ -114,19 +114,12 @@ func classifyBottleneck(miss *results.Miss, finding *results.Finding, brokers in
 		return results.BottleneckConsumers
 	}
 
-	causes := finding.Candidates
-	if len(causes) == 0 {
-		causes = []results.Cause{finding.Cause}
-	}
-
-	// Whichever of several candidates it is, more brokers help if each of them is a resource of the brokers.
-	areAllResources := !slices.ContainsFunc(causes, func(c results.Cause) bool { return !isResourceOfBroker(c) })
 	isOfAllBrokers := finding.Where == results.WholeCluster || brokers <= 1
 
 	switch {
-	case areAllResources && isOfAllBrokers:
+	case isOfAllBrokers && (isResourceOfBroker(finding.Cause) || waitsInsideBroker(finding)):
 		return results.BottleneckBrokers
-	case finding.Cause == results.CauseUnexplained:
+	case finding.Cause == results.CauseUnexplained, finding.Cause == results.CauseEvent:
 		return results.BottleneckUnknown
 	case finding.Cause == results.CauseNetworkDelay && miss.IsOverload(): // a delay alone limits no rate
 		return results.BottleneckUnknown
@@ -134,11 +127,20 @@ func classifyBottleneck(miss *results.Miss, finding *results.Finding, brokers in
 	return results.BottleneckOther
 }
 
+// waitsInsideBroker reports whether a finding without a cause has shown that the sends keep waiting in the
+// broker, and not on their way. More brokers then help, whichever resource it lacks.
+func waitsInsideBroker(f *results.Finding) bool {
+	mayBeOutside := len(f.Stages) == 0 || slices.ContainsFunc(f.Stages, func(s results.Stage) bool {
+		return s != results.StageQueue && s != results.StageStore && s != results.StageReplication
+	})
+	return f.Cause == results.CauseUnexplained && f.Symptom != results.SymptomStalls && !mayBeOutside
+}
+
 // isResourceOfBroker reports whether each further broker brings more of what a cause lacks.
 func isResourceOfBroker(cause results.Cause) bool {
 	switch cause {
 	case results.CauseDisk, results.CauseBrokerCPU, results.CauseSendThreads, results.CauseReplication,
-		results.CauseMemory, results.CausePullThreads, results.CauseDispatch, results.CauseTimers, results.CauseOtherTraffic:
+		results.CausePullThreads, results.CauseDispatch, results.CauseTimers, results.CauseOtherTraffic:
 		return true
 	}
 	return false

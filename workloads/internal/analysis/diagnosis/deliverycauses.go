@@ -38,16 +38,16 @@ func (r *deliveryReview) inquire() *inquiry {
 func (r *deliveryReview) checkAccess() *inquiry {
 	if r.master.wasUnlisted && !r.master.isSilent() {
 		q := newInquiry(i18n.Sprintf("it responds to trivial requests, but has left the route"), results.StageDelivery)
-		return q.suspect(certain, results.CauseUnregistered)
+		return q.blame(results.CauseUnregistered)
 	}
 
 	const readable = 4 // the bit of brokerPermission
 	if permission := r.settings["brokerPermission"]; len(permission) == 1 && (permission[0]-'0')&readable == 0 {
-		return newInquiry(r.settings.citeKeys("brokerPermission"), results.StageDelivery).suspect(certain, results.CausePermission)
+		return newInquiry(r.settings.citeKeys("brokerPermission"), results.StageDelivery).blame(results.CausePermission)
 	}
 
 	// A steady delay would have shown in the sends.
-	if q := r.checkNetwork(); q != nil && !q.hasSuspect(results.CauseNetworkDelay) {
+	if q := r.checkNetwork(); q != nil && q.cause != results.CauseNetworkDelay {
 		return q
 	}
 	return nil
@@ -56,7 +56,7 @@ func (r *deliveryReview) checkAccess() *inquiry {
 // checkPrompt explains the wait of messages without a delay. They first wait for the dispatch, and then for a pull.
 func (r *deliveryReview) checkPrompt() *inquiry {
 	q := newInquiry(i18n.None, results.StageDelivery)
-	evidence, isLate, isKnown := r.measureDispatch()
+	evidence, isLate := r.measureDispatch()
 	q.cite(evidence)
 
 	ofDispatch := r.settings.citeHarmful(dispatchTunings)
@@ -67,36 +67,28 @@ func (r *deliveryReview) checkPrompt() *inquiry {
 	const commitInterval = 200 * millisecond
 	isWithinCommit := r.trouble.own.typical.value() <= 1.5*commitInterval
 
+	// Without long polling, a pull that finds nothing sleeps for shortPollingTimeMills.
+	const shortPollingTime = 1000 * millisecond
+	isWithinPoll := r.trouble.isSteady() && r.trouble.own.typical.value() <= shortPollingTime
+
 	switch {
+	case r.settings["longPollingEnable"] == "false" && isWithinPoll:
+		return newInquiry(ofPulls, results.StageDelivery).blame(results.CauseSetting)
 	case isLate && !ofDispatch.IsZero() && isWithinCommit:
-		return q.cite(ofDispatch).suspect(certain, results.CauseSetting)
+		return q.cite(ofDispatch).blame(results.CauseSetting)
 	case isLate && !ofDispatch.IsZero():
-		return q.cite(ofDispatch).suspect(likely, results.CauseSetting, results.CauseDispatch)
+		return q.cite(ofDispatch)
 	case isLate:
-		return q.suspect(certain, results.CauseDispatch)
+		return q.blame(results.CauseDispatch)
 	case pullWait >= max(minDelay, r.trouble.own.typical.value()/5):
 		q.cite(i18n.Sprintf("pulls waited %s in its queue", i18n.Micros(pullWait)))
-		return q.cite(r.settings.citeKeys("pullMessageThreadPoolNums")).suspect(certain, results.CausePullThreads)
-	case isKnown && !ofPulls.IsZero():
-		return q.cite(ofPulls).suspect(certain, results.CauseSetting)
-	case !ofPulls.IsZero() || !ofDispatch.IsZero():
-		q.cite(ofPulls).cite(ofDispatch).suspect(likely, results.CauseSetting)
+		return q.cite(r.settings.citeKeys("pullMessageThreadPoolNums")).blame(results.CausePullThreads)
 	}
-
-	if !isKnown {
-		q.suspect(possible, results.CauseDispatch)
-	}
-	if r.phase.run.isProxied() {
-		q.suspect(possible, results.CauseProxy)
-	}
-	if r.trouble.missing > 0 || r.trouble.outage > 0 {
-		q.suspect(possible, results.CausePermission)
-	}
-	return q.suspect(possible, results.CausePullThreads, results.CauseDisk, results.CauseBandwidth)
+	return q.cite(ofPulls).cite(ofDispatch)
 }
 
 // measureDispatch says whether the messages reached the consume queues late enough to explain their wait.
-func (r *deliveryReview) measureDispatch() (evidence i18n.Message, isLate, isKnown bool) {
+func (r *deliveryReview) measureDispatch() (evidence i18n.Message, isLate bool) {
 	wait := max(r.trouble.own.typical.value(), clearlySlowerWait)
 	undispatched := r.master.stats[results.StatUndispatched]
 	bytesPerMicrosecond := ratio(float64(r.sends.CompletedBytes+recordOverhead*r.sends.Completed), r.samples.length)
@@ -109,14 +101,14 @@ func (r *deliveryReview) measureDispatch() (evidence i18n.Message, isLate, isKno
 	ages := r.master.newestAges
 	gap := ratio(r.samples.length, float64(r.sends.Completed))
 	if len(ages) == 0 || !r.phase.run.hasOneTopic() || gap == 0 || gap > wait/4 {
-		return evidence, hasBacklog, hasBacklog
+		return evidence, hasBacklog
 	}
 
 	ahead := r.clockAhead()
 	mean := ages.meanFrom(math.Inf(-1)).value() + ahead
 	oldest := ages.quantile(1) + ahead
 	evidence = evidence.And(i18n.Sprintf("its newest readable message was up to %s old", i18n.Micros(max(0, oldest))))
-	return evidence, hasBacklog || mean >= 2*gap+wait/3 || oldest >= 4*gap+max(r.trouble.own.tail/2, wait), true
+	return evidence, hasBacklog || mean >= 2*gap+wait/3 || oldest >= 4*gap+max(r.trouble.own.tail/2, wait)
 }
 
 // hasOneTopic reports whether all messages go to the topic whose newest message is sampled. With several, that one may be idle.
@@ -156,21 +148,15 @@ func (r *deliveryReview) checkTimers(lateness float64) *inquiry {
 	switch {
 	case lateness < 0 && ahead >= minClockOffset:
 		q.cite(i18n.Sprintf("its clock was at least %s ahead of this machine's", i18n.Micros(ahead)))
-		return q.suspect(certain, results.CauseClock)
+		return q.blame(results.CauseClock)
 	case lateness > 0 && behind >= max(minClockOffset, lateness/2):
 		q.cite(i18n.Sprintf("its clock was about %s behind this machine's", i18n.Micros(behind)))
-		return q.suspect(certain, results.CauseClock)
+		return q.blame(results.CauseClock)
 	case lateness > 0 && timersBehind >= max(slowTimer, lateness/2):
 		q.cite(i18n.Sprintf("it reported its timers %s behind", i18n.Micros(timersBehind)))
-		return q.suspect(certain, results.CauseTimers)
+		return q.blame(results.CauseTimers)
 	case !harmful.IsZero() && isClockKnown && lateness < 0:
-		return q.cite(harmful).suspect(certain, results.CauseSetting)
-	case !harmful.IsZero():
-		q.cite(harmful).suspect(likely, results.CauseSetting)
+		return q.cite(harmful).blame(results.CauseSetting)
 	}
-
-	if lateness > 0 {
-		q.suspect(likely, results.CauseTimers).suspect(possible, results.CauseDispatch)
-	}
-	return q.suspect(possible, results.CauseClock, results.CauseSetting)
+	return q.cite(harmful)
 }

@@ -4,11 +4,12 @@
 // It works as an engineer does, from the symptom to the cause:
 //
 //  1. A first pass over the timeline finds what is normal: each broker's calm periods, and the noise of this machine
-//     (evidence.go, history.go).
-//  2. A second pass finds the intervals in which the sends or the deliveries of a broker were clearly worse, and sums up the
-//     samples of just these intervals (trouble.go). This step knows no cause, so every trouble becomes a finding (symptom.go).
-//  3. Each cause that could give the symptom is then held against those samples (sendcauses.go, deliverycauses.go). A finding
-//     names a cause only if the evidence leaves no other (suspects.go).
+//     (evidence.go, intervals.go).
+//  2. A second pass finds the episodes in which the sends or the deliveries of a broker were clearly worse, and sums up
+//     their samples (trouble.go, episodes.go). This step knows no cause, so every trouble becomes a finding (symptom.go).
+//  3. An episode that begins during a known event belongs to that event (events.go).
+//  4. Otherwise a finding names a cause only if the samples speak for it (sendcauses.go, deliverycauses.go), and a broker
+//     only if it differs from the others (cluster.go). Its next step fits the target (advice.go).
 //
 // The run's own consumers and generator are observed directly (consumer.go, overload.go, generator.go), and what routes show
 // needs no load (topology.go). breakdown.go divides the mean latency among the stages of a message's path.
@@ -34,7 +35,8 @@ const (
 // candidate is a finding with the delay that it caused, summed over the messages.
 type candidate struct {
 	results.Finding
-	impact float64
+	impact  float64
+	trouble *trouble // nil unless the finding is about the messages of a broker
 	// isRejection says that the broker has rejected the sends with an error that slowness does not explain.
 	isRejection bool
 }
@@ -92,6 +94,8 @@ func (r *runEvidence) describeLimitation() i18n.Message {
 	case r.Profile.System != "":
 		return i18n.Sprintf(
 			"only the clients' side was observed, because brokers are sampled only for RocketMQ; the system's own metrics show more")
+	case !r.Profile.IsExternal() && (!r.reachesBrokers || !r.hasStats):
+		return i18n.Sprintf("the run has no sample of the brokers' statistics, which would show their disks and thread pools")
 	case !r.reachesBrokers:
 		return i18n.Sprintf(
 			"no broker could be sampled; --namesrv and a direct route to the brokers would tell them from the proxy and the network")

@@ -246,7 +246,7 @@ func TestFindings(t *testing.T) {
 		"disk without rights": {func(m *model) {
 			m.b.flush = 60_000
 			m.finish = withoutRights
-		}, "disk|replication b"},
+		}, "unexplained b"},
 		"slave's link": {func(m *model) { m.a.replication = 60_000 }, "replication a a/1"},
 		"frozen slave": {func(m *model) {
 			m.a.replication = 2e6
@@ -275,7 +275,7 @@ func TestFindings(t *testing.T) {
 			m.a.queue = 150_000
 			m.a.headWait = 140
 		}, "sendThreads a"},
-		"a queue on the way": {func(m *model) { m.a.queue = 150_000 }, "sendThreads|bandwidth|brokerCPU a"},
+		"a queue on the way": {func(m *model) { m.a.queue = 150_000 }, "unexplained a"},
 		"generator":          {func(m *model) { m.lateness = 50_000 }, "generator generator"},
 		"consumer threads": {func(m *model) {
 			m.a.wait = 1e6
@@ -346,7 +346,7 @@ func TestFindings(t *testing.T) {
 				run.Nodes = nil
 				*s = results.Samples{}
 			}
-		}, "disk|replication|sendThreads a"},
+		}, "unexplained a"},
 	} {
 		if got := summarize(diagnose(t, c.change).Findings); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
@@ -354,12 +354,11 @@ func TestFindings(t *testing.T) {
 	}
 }
 
-// summarize returns the causes and places of findings, with candidates as "disk|memory".
+// summarize returns the causes and places of findings.
 func summarize(findings []results.Finding) string {
 	var all []string
 	for _, f := range findings {
-		causes := strings.ReplaceAll(strings.Trim(fmt.Sprint(candidate{Finding: f}.causes()), "[]"), " ", "|")
-		all = append(all, strings.TrimSpace(fmt.Sprint(causes, " ", f.Where, " ", f.Part)))
+		all = append(all, strings.TrimSpace(fmt.Sprint(f.Cause, " ", f.Where, " ", f.Part)))
 	}
 	return strings.Join(all, ", ")
 }

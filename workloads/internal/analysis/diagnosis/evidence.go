@@ -19,7 +19,7 @@ type runEvidence struct {
 	// broker, so this is the one-way delay plus the offset of the broker's clock, like the minimum filter of NTP.
 	fastestStore map[string]int64
 	brokers      map[string]*brokerHistory
-	planned      []plannedFault
+	events       []knownEvent
 	slowGroups   map[string]int64  // from when a group has been slow by itself, in milliseconds
 	topology     *results.Topology // the latest
 	ofTopology   []results.Finding
@@ -37,6 +37,7 @@ type phaseEvidence struct {
 	deliveries map[deliveryKey]results.DeliveryTimes
 	groups     map[string]results.GroupTopology // with the most members that each had
 	windows    []results.SendWindow
+	readOnly   map[string]bool // the brokers that have lost their write queues without a plan
 
 	generatorCPU mean         // over the intervals
 	hiccups      distribution // the longest hiccup of this machine in each interval
@@ -44,8 +45,8 @@ type phaseEvidence struct {
 
 	noise, usualHiccup float64 // of all intervals, for the second pass
 
-	// troubles are what the second pass over the timeline has found.
-	troubles map[troubleKey]*trouble
+	// series are what the second pass over the timeline has found.
+	series map[troubleKey]*series
 }
 
 // samples are the sums of the samples of some intervals.
@@ -115,7 +116,7 @@ func readEvidence(rec *results.Record) *runEvidence {
 		Run:          &rec.Run,
 		fastestStore: map[string]int64{},
 		brokers:      map[string]*brokerHistory{},
-		planned:      listPlannedFaults(&rec.Run),
+		events:       listEvents(&rec.Run),
 		slowGroups:   map[string]int64{},
 	}
 	r.markHandicappedGroups()
@@ -129,17 +130,20 @@ func readEvidence(rec *results.Record) *runEvidence {
 				sends:      *o,
 				deliveries: map[deliveryKey]results.DeliveryTimes{},
 				groups:     map[string]results.GroupTopology{},
+				readOnly:   map[string]bool{},
 				hiccups:    distribution{},
-				troubles:   map[troubleKey]*trouble{},
+				series:     map[troubleKey]*series{},
 			})
 		}
 	}
 
 	_ = rec.EachPoint(func(point results.Point) error { // The callback never fails.
+		before := r.topology
 		r.addSamples(&point.Samples)
 		r.addToHistories(&point)
 		if p := r.findPhase(point.Phase); p != nil {
 			p.addPoint(&point)
+			p.markReadOnly(before, &point)
 		}
 		return nil
 	})
@@ -200,6 +204,22 @@ func (p *phaseEvidence) addPoint(point *results.Point) {
 	p.intervals++
 }
 
+// markReadOnly compares the routes of an interval with those before it. Either may be absent.
+func (p *phaseEvidence) markReadOnly(before *results.Topology, point *results.Point) {
+	if before == nil || point.Samples.Topology == nil {
+		return
+	}
+
+	for _, route := range point.Samples.Topology.Topics {
+		for broker, queues := range route.Brokers {
+			wasWritable := routeOf(before, route.Name).Brokers[broker].Write > 0
+			if wasWritable && queues.Write == 0 && !p.run.isPlanned(broker, point) {
+				p.readOnly[broker] = true
+			}
+		}
+	}
+}
+
 // add adds the samples of an interval. It leaves out the nodes of the brokers that includes rejects. A node that belongs to no
 // broker has the broker "".
 func (s *samples) add(point *results.Point, includes func(broker string) bool) {
@@ -211,6 +231,11 @@ func (s *samples) add(point *results.Point, includes func(broker string) bool) {
 		}
 		if s.nodes[sample.Name] == nil {
 			s.nodes[sample.Name] = &nodeEvidence{roundTrips: distribution{}, newestAges: distribution{}, stats: means{}}
+		}
+
+		// Without new messages, the newest one grows old however prompt the dispatch is.
+		if point.Brokers[sample.Name][results.OpSend].Count+point.Brokers[results.Unattributed][results.OpSend].Count == 0 {
+			sample.NewestAges = nil
 		}
 		s.nodes[sample.Name].add(&sample)
 	}

@@ -98,13 +98,10 @@ func (r *runEvidence) addToHistories(point *results.Point) {
 		history := r.historyOf(broker)
 		sends := operations[results.OpSend]
 		receives := operations[results.OpReceive]
-		history.ownPuts += float64(sends.Count + sends.OneWay + sends.Errors) // a send that failed may have been stored
-		history.ownGets += float64(receives.Count)
 		history.ownBytes += float64(sends.Bytes + receives.Bytes)
 		if sends.Count > 0 {
 			history.recordSize = ratio(sends.Bytes, sends.Count) + recordOverhead
 		}
-		history.ownRecords += history.recordSize * float64(sends.Count+sends.OneWay+sends.Errors)
 
 		if sends.Count > 0 {
 			history.sendMedians.add(netMedian(point, broker))
@@ -123,8 +120,30 @@ func (r *runEvidence) addToHistories(point *results.Point) {
 
 	for _, node := range point.Samples.Nodes {
 		if node.Role == results.RoleMaster {
+			r.historyOf(node.Name).addOwnTraffic(point, node.Name, len(r.Ledger.Groups))
 			r.historyOf(node.Name).addMaster(&node, point.EndMillis)
 		}
+	}
+}
+
+// addOwnTraffic counts the most that the run can have added to a broker's counters in an interval, so
+// that the rest is certainly that of other clients.
+func (h *brokerHistory) addOwnTraffic(point *results.Point, broker string, groups int) {
+	const attempts = 3 // of a send, by default, in RocketMQ's clients
+
+	for name, operations := range point.Brokers {
+		// Each attempt of a failed send may have been stored and delivered, by any broker.
+		sends := operations[results.OpSend]
+		puts := attempts * sends.Errors
+		gets := puts * int64(groups)
+		if covers(name, broker) {
+			puts += sends.Count + sends.OneWay
+			gets += operations[results.OpReceive].Count
+		}
+
+		h.ownPuts += float64(puts)
+		h.ownGets += float64(gets)
+		h.ownRecords += h.recordSize * float64(puts)
 	}
 }
 

@@ -110,11 +110,9 @@ func (g overloadedGroup) explainMembers(cause results.Cause) results.Finding {
 			"of queues that they can share evenly, which %d is not", balanced, needed, g.queues))
 	}
 
-	what := i18n.Sprintf("%s, and more members alone cannot help: it needs %d {member|members} and as many queues, "+
-		"and has %d and %d",
-		g.describeOnset(), needed, g.Members, g.queues)
+	what := i18n.Sprintf("%s, and needs %d {queue|queues} instead of %d", g.describeOnset(), needed, g.queues)
 	return newFinding(cause, g.name, what, evidence,
-		i18n.Sprintf("give its topic %d {queue|queues}, because each goes to one member; or give the members more threads", needed))
+		i18n.Sprintf("give its topic %d {queue|queues} and run one member for each, or give the members more threads", needed))
 }
 
 // explainQueues says how many queues a group needs that gives each of them one thread.
@@ -159,18 +157,20 @@ func (g overloadedGroup) ratePerMember() float64 {
 
 func (g overloadedGroup) describeOnset() i18n.Message {
 	rate := i18n.Count(int64(math.Round(g.PeakInflow)))
-	if g.PeakInflow > g.Inflow {
-		rate = i18n.Count(int64(i18n.Round3(g.PeakInflow)))
-		return i18n.Sprintf("at up to %s {message|messages} a second, it falls behind %s", rate, g.describeStart())
-	}
-	return i18n.Sprintf("at %s {message|messages} a second, it falls behind %s", rate, g.describeStart())
-}
+	peak := i18n.Count(int64(i18n.Round3(g.PeakInflow)))
+	seconds := i18n.Count((g.FromMillis + 500) / 1000)
+	varies := g.PeakInflow > g.Inflow
+	isAtOnce := g.FromMillis < time.Second.Milliseconds()
 
-func (g overloadedGroup) describeStart() i18n.Message {
-	if g.FromMillis < time.Second.Milliseconds() {
-		return i18n.Sprintf("at once")
+	switch {
+	case varies && isAtOnce:
+		return i18n.Sprintf("at up to %s {message|messages} a second, it falls behind at once", peak)
+	case varies:
+		return i18n.Sprintf("at up to %s {message|messages} a second, it falls behind after %s s", peak, seconds)
+	case isAtOnce:
+		return i18n.Sprintf("at %s {message|messages} a second, it falls behind at once", rate)
 	}
-	return i18n.Sprintf("after %s s", i18n.Count((g.FromMillis+500)/1000))
+	return i18n.Sprintf("at %s {message|messages} a second, it falls behind after %s s", rate, seconds)
 }
 
 func (g overloadedGroup) describeLimit() i18n.Message {

@@ -15,7 +15,7 @@ func TestOverloadFindings(t *testing.T) {
 		"fallsBehind: at 5,000 messages a second, it falls behind after 40 s, and needs 6 members instead of 2": func(*progress) {},
 
 		"needs 8 members instead of 2":             func(g *progress) { g.Offsets.Queues = 8 },
-		"needs 6 members and as many queues":       func(g *progress) { g.Offsets.Queues = 4 },
+		"needs 6 queues instead of 4":              func(g *progress) { g.Offsets.Queues = 4 },
 		"it falls behind at once":                  func(g *progress) { g.Overload.FromMillis = 200 },
 		"at up to 10,000 messages a second":        func(g *progress) { g.Overload.PeakInflow = 10_000 },
 		"it manages 1,700/s; its backlog":          func(g *progress) { g.Overload.Members = 1 },
@@ -30,7 +30,7 @@ func TestOverloadFindings(t *testing.T) {
 			g.Offsets.Queues = 4
 			g.Offsets.Pops = true
 		},
-		"consumerThreads: at 5,000 messages a second, it falls behind after 40 s, and more members alone cannot": func(g *progress) {
+		"consumerThreads: at 5,000 messages a second, it falls behind after 40 s, and needs 6 queues instead": func(g *progress) {
 			g.Name = "g"
 			g.Watched = false
 		},

@@ -37,7 +37,9 @@ type sendReview struct {
 // inquire goes from what the broker says itself to the outside, and from there inwards. A lossy link or a stalled process also
 // lengthens every stage behind it, so the later steps would only find its echo.
 func (r *sendReview) inquire() *inquiry {
-	steps := []func() *inquiry{r.checkRejections, r.checkPresence, r.checkNetwork, r.checkProxy, r.checkProcess, r.checkStore}
+	steps := []func() *inquiry{
+		r.checkRejections, r.checkPresence, r.checkBusyWithoutWait, r.checkNetwork, r.checkProxy, r.checkProcess, r.checkStore,
+	}
 	return r.firstInquiry(steps)
 }
 
@@ -66,7 +68,7 @@ func (r *sendReview) firstInquiry(steps []func() *inquiry) (q *inquiry) {
 // mainError returns the most frequent error of the sends, or "" if their failures are not the symptom.
 func (r *sendReview) mainError() string {
 	errors := r.sends.Errors
-	if r.trouble.own.errors < minFailures || len(errors) == 0 {
+	if !r.trouble.hasFailures() || len(errors) == 0 {
 		return ""
 	}
 	return slices.MaxFunc(sortedKeys(errors), func(a, b string) int { return cmp.Compare(errors[a], errors[b]) })
@@ -100,7 +102,7 @@ func (r *sendReview) checkRejections() *inquiry {
 		return !strings.Contains(rejection.Setting, t.key)
 	})
 	if harmful := r.settings.citeHarmful(governing); !harmful.IsZero() && !r.hasLongWaits() {
-		return q.cite(harmful).suspect(certain, results.CauseSetting)
+		return q.cite(harmful).blame(results.CauseSetting)
 	}
 
 	switch name := r.mainError(); {
@@ -109,23 +111,33 @@ func (r *sendReview) checkRejections() *inquiry {
 	case name == "FLUSH_SLAVE_TIMEOUT" && !r.master.isSilent():
 		return r.checkSlaves(i18n.None)
 	case name == "FLUSH_DISK_TIMEOUT" && !r.master.isSilent():
-		return q.cite(r.settings.citeKeys("flushDiskType")).suspect(certain, results.CauseDisk)
+		return q.cite(r.settings.citeKeys("flushDiskType")).blame(results.CauseDisk)
 	case strings.Contains(remark, "Too many open files"):
-		return q.suspect(certain, results.CauseOpenFiles)
-	case name == "SERVICE_NOT_AVAILABLE":
-		return r.checkDiskSpace(q, results.CauseDisk, results.CauseNoResponse)
-	case strings.Contains(remark, "mapped file failed"), strings.Contains(remark, "No space left"):
-		return r.checkDiskSpace(q, results.CauseOpenFiles, results.CauseDisk, results.CauseMemory)
+		return q.blame(results.CauseOpenFiles)
+	case strings.Contains(remark, "No space left"):
+		return q.blame(results.CauseDiskFull)
+	case name == "SERVICE_NOT_AVAILABLE", strings.Contains(remark, "mapped file failed"):
+		return r.checkDiskSpace()
 	case name == "NO_PERMISSION":
-		return newInquiry(r.settings.citeKeys("brokerPermission"), results.StageQueue).suspect(certain, results.CausePermission)
+		return newInquiry(r.settings.citeKeys("brokerPermission"), results.StageQueue).blame(results.CausePermission)
 	case name == "TOPIC_NOT_EXIST", strings.Contains(remark, "request queueId["):
-		return newInquiry(i18n.None, results.StageQueue).suspect(certain, results.CauseRouteChange)
+		return newInquiry(i18n.None, results.StageQueue).blame(results.CauseRouteChange)
 	case name == "SYSTEM_BUSY", rejection.Name == "":
 		return nil
 	case rejection.Setting != "":
-		return q.cite(i18n.Sprintf("this rejection depends on %s", rejection.Setting)).suspect(likely, results.CauseSetting)
+		return newInquiry(i18n.Sprintf("this rejection depends on %s", rejection.Setting))
 	}
-	return q
+	return newInquiry(i18n.None)
+}
+
+// checkBusyWithoutWait ends the inquiry if the broker has called itself busy, although no send was held
+// up and it names no queue or lock. Whatever is slow then does not explain the failures.
+func (r *sendReview) checkBusyWithoutWait() *inquiry {
+	wereHeldUp := r.trouble.isSteady() || r.trouble.stalls.length.weight > 0
+	if r.mainError() != "SYSTEM_BUSY" || wereHeldUp || r.hasQueue() || r.hasStalledAppends() {
+		return nil
+	}
+	return newInquiry(i18n.None)
 }
 
 // hasLongWaits reports whether sends waited so long that the default limits would have rejected them too.
@@ -134,35 +146,33 @@ func (r *sendReview) hasLongWaits() bool {
 	return r.mainError() == "SYSTEM_BUSY" && r.trouble.own.longest >= waitTimeInSendQueue
 }
 
-// checkDiskSpace decides between a full disk and the other causes of a rejection.
-func (r *sendReview) checkDiskSpace(q *inquiry, others ...results.Cause) *inquiry {
+// checkDiskSpace is for the rejections that a full disk causes, among other things.
+func (r *sendReview) checkDiskSpace() *inquiry {
 	used := r.history.fullestDisk
 	if used == 0 {
-		return q.suspect(likely, results.CauseDiskFull).suspect(possible, others...)
+		return newInquiry(i18n.None)
 	}
 
-	q.cite(i18n.Sprintf("%s of its disk was in use", i18n.Percent(used)))
-	if used >= fullDisk {
-		return q.suspect(certain, results.CauseDiskFull)
+	evidence := i18n.Sprintf("%s of its disk was in use", i18n.Percent(used))
+	if used < fullDisk {
+		return newInquiry(evidence)
 	}
-
-	// The statistics are only of the commit log's disk, and only of some moments.
-	return q.suspect(likely, others[0]).suspect(possible, results.CauseDiskFull).suspect(possible, others[1:]...)
+	return newInquiry(evidence, results.StageStore).blame(results.CauseDiskFull)
 }
 
 // checkSlaves decides why a master waits for its slaves.
 func (r *sendReview) checkSlaves(wait i18n.Message) *inquiry {
 	q := newInquiry(wait.And(r.settings.citeKeys("brokerRole", "inSyncReplicas")), results.StageReplication)
 	if !r.phase.run.reachesBrokers {
-		return q.suspect(possible, results.CauseSlaveDown, results.CauseReplication)
+		return q
 	}
 	if len(r.slaves) == 0 {
-		return q.cite(i18n.Sprintf("the name server lists no slave of it")).suspect(certain, results.CauseSlaveDown)
+		return q.cite(i18n.Sprintf("the name server lists no slave of it")).blame(results.CauseSlaveDown)
 	}
 
 	if i := slices.IndexFunc(r.slaves, (*nodeEvidence).isSilent); i >= 0 {
 		q.part = r.slaves[i].Name
-		return q.cite(r.slaves[i].describeSilence()).suspect(certain, results.CauseSlaveDown)
+		return q.cite(r.slaves[i].describeSilence()).blame(results.CauseSlaveDown)
 	}
 
 	if len(r.slaves) == 1 {
@@ -171,7 +181,7 @@ func (r *sendReview) checkSlaves(wait i18n.Message) *inquiry {
 	if lag := r.samples.replicationLag[r.name]; lag.value() > 0 {
 		q.cite(i18n.Sprintf("its slowest slave was %s {byte|bytes} behind on average", i18n.Count(int64(lag.value()))))
 	}
-	return q.cite(i18n.Sprintf("its slaves respond to trivial requests")).suspect(certain, results.CauseReplication)
+	return q.cite(i18n.Sprintf("its slaves respond to trivial requests")).blame(results.CauseReplication)
 }
 
 func (n *nodeEvidence) isSilent() bool { return n.unanswered >= minUnanswered }
@@ -193,34 +203,18 @@ func (r *sendReview) checkPresence() *inquiry {
 
 	switch {
 	case master.refused > 0 && !isOutOfReach:
-		return newInquiry(master.describeSilence(), results.StageQueue).suspect(certain, results.CauseNoResponse)
+		return newInquiry(master.describeSilence(), results.StageQueue).blame(results.CauseNoResponse)
 	case master.isSilent() && !isOutOfReach && !r.isLossy() && len(master.RoundTrips) == 0:
 		// It was still silent when the trouble ended. Its kernel has acknowledged the requests, or the link would be lossy.
-		q := newInquiry(master.describeSilence(), results.StageQueue).suspect(likely, results.CauseNoResponse)
-		return q.suspect(possible, results.CauseDisk, results.CauseMemory)
+		return newInquiry(master.describeSilence())
 	case failover != nil && name != "":
 		// After a quick failover, no probe has met the former master.
 		q := newInquiry(i18n.Sprintf("%s replaced %s as the master", failover.to, failover.from), results.StageQueue)
-		return q.suspect(certain, results.CauseFailover)
-	case master.wasUnlisted && r.trouble.own.errors < minFailures && r.trouble.stalls.length.weight == 0:
-		q := newInquiry(i18n.Sprintf("it responds to trivial requests, but has left the route"), results.StageNetwork)
-		return q.suspect(certain, results.CauseUnregistered)
+		return q.blame(results.CauseFailover)
 	case (name == "connection lost" || name == "not sent") && !r.isLossy():
-		q := newInquiry(i18n.None, results.StageNetwork).suspect(likely, results.CausePacketLoss)
-		return q.suspect(possible, results.CauseOpenFiles, results.CauseNoResponse)
-	case r.trouble.symptom() == results.SymptomNoSends && r.hasLostWriteQueues():
-		q := newInquiry(i18n.Sprintf("the route has no write queue on it any more"), results.StageQueue)
-		return q.cite(r.settings.citeKeys("brokerPermission")).suspect(certain, results.CausePermission)
+		return newInquiry(i18n.None)
 	}
 	return nil
-}
-
-func (r *sendReview) hasLostWriteQueues() bool {
-	topology := cmp.Or(r.phase.run.topology, new(results.Topology))
-	return slices.ContainsFunc(topology.Topics, func(route results.TopicRoute) bool {
-		queues := route.Brokers[r.name]
-		return queues.Read > 0 && queues.Write == 0
-	})
 }
 
 // isLossy reports whether the link loses segments. Retransmissions show losses on the way to the broker, and segments that
@@ -234,6 +228,10 @@ func (s *sendPath) isLossy() bool {
 
 // checkNetwork rests on the kernel's view, because the peer's kernel acknowledges segments whether or not the broker runs.
 func (s *sendPath) checkNetwork() *inquiry {
+	if s.phase.target().isPrivate {
+		return nil
+	}
+
 	link := s.link
 	base := s.baseRoundTrip()
 	fastest := float64(link.MinRoundTrip)
@@ -254,19 +252,19 @@ func (s *sendPath) checkNetwork() *inquiry {
 	switch {
 	case s.isLossy() && queued >= maxAckDelay && base >= fastest+minDelay:
 		// A full link drops packets only after its queue has filled.
-		return q.cite(queueing).suspect(certain, results.CauseBandwidth)
+		return q.cite(queueing).blame(results.CauseBandwidth)
 	case s.isLossy() && queued >= maxAckDelay/2:
-		return q.cite(queueing).suspect(likely, results.CausePacketLoss, results.CauseBandwidth)
+		return q.cite(queueing)
 	case s.isLossy():
-		return q.suspect(certain, results.CausePacketLoss)
+		return q.blame(results.CausePacketLoss)
 	case link.backedUp.value() >= 0.5:
 		q.cite(i18n.Sprintf("sends waited for the link in this machine's kernel"))
-		return q.cite(queueing).suspect(certain, results.CauseBandwidth)
+		return q.cite(queueing).blame(results.CauseBandwidth)
 	case base >= minDelay+s.phase.measureNoise() && base >= (s.network+s.inside)/4 && isSteady:
 		q.cite(i18n.Sprintf("even the fastest round trips take %s", i18n.Micros(base)))
-		return q.suspect(certain, results.CauseNetworkDelay)
+		return q.blame(results.CauseNetworkDelay)
 	case queued >= maxAckDelay && queued >= jitter/2:
-		return q.cite(queueing).suspect(certain, results.CauseBandwidth)
+		return q.cite(queueing).blame(results.CauseBandwidth)
 	}
 	return nil
 }
@@ -296,7 +294,7 @@ func (r *sendReview) checkProxy() *inquiry {
 		if proxy.isSilent() || trip >= max(2*minDelay, worseFactor*ofMasters, r.inside/10)+noiseFactor*r.phase.measureNoise() {
 			q := newInquiry(proxy.describeProbes(), results.StageProxy)
 			q.where = proxy.Name
-			return q.suspect(certain, results.CauseProxy)
+			return q.blame(results.CauseProxy)
 		}
 	}
 
@@ -304,7 +302,7 @@ func (r *sendReview) checkProxy() *inquiry {
 	if acksAtOnce && r.trouble.isSteady() && ofMasters < r.inside/5 {
 		q := newInquiry(i18n.Sprintf("the brokers respond at once, and wait for neither disk nor slave"), results.StageProxy)
 		q.where = strings.Join(run.Profile.Endpoints, ", ")
-		return q.suspect(certain, results.CauseProxy)
+		return q.blame(results.CauseProxy)
 	}
 	return nil
 }
@@ -349,24 +347,26 @@ func (r *sendReview) checkProcess() *inquiry {
 	switch {
 	case areManyWaits && areShort && r.mayBeQueuedOnLink():
 		q.stages = []results.Stage{results.StageNetwork, results.StageQueue}
-		return q.suspect(likely, results.CauseBrokerCPU, results.CauseBandwidth)
+		return q
 	case areManyWaits && areShort:
-		return q.suspect(certain, results.CauseBrokerCPU)
+		return q.blame(results.CauseBrokerCPU)
 	case waiting >= 2./3 && r.mayBeQueuedOnLink():
 		q.stages = []results.Stage{results.StageNetwork, results.StageQueue}
-		return q.suspect(likely, results.CauseBrokerCPU, results.CauseBandwidth, results.CausePauses)
+		return q
 	case waiting >= 2./3, areManyWaits:
-		return q.suspect(likely, results.CauseBrokerCPU, results.CausePauses, results.CauseMemory)
+		return q
 	case r.hasStalledAppends():
 		// A Java thread that waits for a page cannot reach a safepoint, so that the next one stops all other threads too.
 		q.stages = []results.Stage{results.StageQueue, results.StageStore}
-		return q.cite(r.describeAppends()).suspect(likely, results.CauseDisk, results.CausePauses, results.CauseMemory)
-	case stalls.length.value() < quotaPeriod:
-		return q.suspect(likely, results.CauseBrokerCPU, results.CausePauses)
-	case stalls.inAppend.weight == 0:
-		return q.suspect(likely, results.CausePauses).suspect(possible, results.CauseDisk, results.CauseMemory)
+		return q.cite(r.describeAppends())
+	case r.phase.sharesMachine() && r.phase.isMachineBusy() && !r.master.isSilent():
+		// A process that waits for one of this machine's CPUs would look the same.
+		return q
+	case stalls.length.value() < quotaPeriod, stalls.inAppend.weight == 0:
+		// A CPU quota, or an append that nobody saw, would look the same.
+		return q
 	}
-	return q.cite(i18n.Sprintf("the stalls did not begin in an append")).suspect(certain, results.CausePauses)
+	return q.cite(i18n.Sprintf("the stalls did not begin in an append")).blame(results.CausePauses)
 }
 
 // measureControl returns the mean wait of the name server's probes during the trouble, which is this machine's doing.
@@ -394,13 +394,13 @@ func (r *sendReview) checkHiddenLink() *inquiry {
 	between := ratio(r.samples.length, float64(r.sends.Completed))
 	if r.mayFillLink() && onLink >= max(minDelay, between/4) && onLink <= 2*between {
 		q.cite(i18n.Sprintf("no send took less than %s", i18n.Micros(r.sends.Latency.Min)))
-		return q.suspect(certain, results.CauseBandwidth)
+		return q.blame(results.CauseBandwidth)
 	}
 
 	untilStored := ratio(r.received.UntilStored, r.received.Stored) - r.generator
 	if r.isDivided && r.mayFillLink() && untilStored <= (r.network+r.inside)/4 {
 		q.cite(i18n.Sprintf("it stores messages at once, and its responses are late"))
-		return q.suspect(certain, results.CauseBandwidth)
+		return q.blame(results.CauseBandwidth)
 	}
 	return nil
 }
@@ -423,18 +423,22 @@ func (r *sendReview) waitsBeforeBroker() bool {
 
 func (r *sendReview) blameLinkToBroker() *inquiry {
 	q := newInquiry(r.master.describeProbes(), results.StageNetwork)
-	return q.cite(i18n.Sprintf("the sends did not wait in its own queue")).suspect(certain, results.CauseBandwidth)
+	return q.cite(i18n.Sprintf("the sends did not wait in its own queue")).blame(results.CauseBandwidth)
 }
 
 // mayBeQueuedOnLink reports whether a full link may have delayed the probes.
 func (s *sendPath) mayBeQueuedOnLink() bool {
 	// Below maxAckDelay, a process that responds late also lengthens the kernel's round trips.
 	isSeenByKernel := s.link.roundTrip.value() >= s.master.roundTrips.meanFrom(0).value()*3/4
-	return isSeenByKernel || s.mayFillLink()
+	return (isSeenByKernel && !s.phase.target().isPrivate) || s.mayFillLink()
 }
 
 // mayFillLink reports whether a broker has enough traffic for a link to be its limit.
 func (s *sendPath) mayFillLink() bool {
+	if s.phase.target().isPrivate {
+		return false
+	}
+
 	const minBytesPerSecond = 500_000
 	traffic := s.phase.run.historyOf(s.name).traffic()
 	bytesPerSecond := ratio(float64(s.sends.CompletedBytes), s.samples.length/(1000*millisecond))
@@ -495,25 +499,24 @@ func (r *sendReview) checkStore() *inquiry {
 	switch {
 	case hasJumped && r.trouble.stalls.length.weight == 0 && !isSteady:
 		evidence := i18n.Sprintf("its store timestamps jumped by %s", i18n.Micros(jump.by))
-		return newInquiry(evidence, results.StageQueue).suspect(certain, results.CauseClock)
+		return newInquiry(evidence, results.StageQueue).blame(results.CauseClock)
 	case r.timesOutAfterStore() && r.settings != nil && r.settings.mayReplicateSynchronously() && len(r.slaves) == 0:
 		return r.checkSlaves(i18n.None)
 	case mayWaitAfterStore && isAfterStore && (r.isDivided || r.settings != nil):
 		return r.checkDiskOrSlave().cite(prompt)
 	case r.hasStalledAppends():
-		q := newInquiry(r.describeAppends().And(prompt), results.StageStore)
-		return q.suspect(likely, results.CauseDisk, results.CauseMemory)
+		return newInquiry(r.describeAppends().And(prompt), results.StageStore)
 	case r.waitsBeforeBroker():
 		return r.blameLinkToBroker()
 	case r.hasQueue() && isSteady:
 		q := newInquiry(prompt.And(r.settings.citeKeys("sendMessageThreadPoolNums", "asyncSendEnable")), results.StageQueue)
 		storesAtOnce := r.isDivided && r.afterStore < minDivisible
 		if storesAtOnce || r.settings["asyncSendEnable"] == "false" {
-			return q.suspect(certain, results.CauseSendThreads)
+			return q.blame(results.CauseSendThreads)
 		}
-		return q.suspect(likely, results.CauseSendThreads, results.CauseDisk, results.CauseBrokerCPU)
+		return q
 	}
-	return r.suspectAnyStage(isSteady).cite(prompt)
+	return newInquiry(prompt, r.listOpenStages()...)
 }
 
 // timesOutAfterStore reports whether the sends that timed out had been stored at once. Consumers may receive them nevertheless.
@@ -531,28 +534,27 @@ func (r *sendReview) timesOutAfterStore() bool {
 	return wereStored && ratio(r.received.UntilStored, r.received.Stored) < longStall
 }
 
-// suspectAnyStage lists what can delay sends without a trace in the evidence.
-func (r *sendReview) suspectAnyStage(isSteady bool) *inquiry {
-	q := newInquiry(i18n.None, results.StageQueue, results.StageStore)
-	if r.phase.run.isProxied() {
-		q.stages = append([]results.Stage{results.StageProxy}, q.stages...)
-		q.suspect(possible, results.CauseProxy)
+// listOpenStages returns the stages of sends that were delayed without a trace in the samples. It
+// returns none for sends that have only failed.
+func (r *sendReview) listOpenStages() (stages []results.Stage) {
+	isSteady := r.trouble.isSteady()
+	if r.mainError() != "" && !isSteady && r.trouble.stalls.length.weight == 0 {
+		return nil
 	}
 
-	switch {
-	case !isSteady && r.trouble.stalls.ofProbes.weight == 0:
-		q.suspect(possible, results.CausePauses, results.CauseDisk, results.CauseBrokerCPU)
-	case !isSteady:
-		q.suspect(possible, results.CauseDisk, results.CauseMemory, results.CauseSendThreads)
-	case r.isDivided:
-		q.stages = slices.DeleteFunc(q.stages, func(s results.Stage) bool { return s == results.StageStore })
-		q.suspect(possible, results.CauseSendThreads, results.CauseBandwidth, results.CauseBrokerCPU)
-	case r.mayWaitForSlave():
-		q.suspect(possible, results.CauseDisk, results.CauseReplication, results.CauseSendThreads)
-	default:
-		q.suspect(possible, results.CauseDisk, results.CauseSendThreads, results.CauseBrokerCPU)
+	// A wait for the link cannot be told from one in the broker's queue.
+	if !r.phase.target().isPrivate {
+		stages = append(stages, results.StageNetwork)
 	}
-	return q
+	if r.phase.run.isProxied() {
+		stages = append(stages, results.StageProxy)
+	}
+
+	stages = append(stages, results.StageQueue)
+	if !isSteady || !r.isDivided || r.afterStore > r.beforeStore {
+		stages = append(stages, results.StageStore)
+	}
+	return stages
 }
 
 // storeTime is the time from the store timestamp to the response. Without timestamps, it is what the send queue does not explain.
@@ -571,7 +573,7 @@ func (s *sendPath) queueTime() float64 {
 }
 
 // checkDiskOrSlave explains a long time after the store timestamp. A stored message waits for the flush and for the slave at the
-// same time, so both remain suspects unless the bytes that wait for each of them decide.
+// same time, so neither is named unless the bytes that wait for each of them decide.
 func (r *sendReview) checkDiskOrSlave() *inquiry {
 	var wait i18n.Message
 	if r.isDivided {
@@ -588,12 +590,12 @@ func (r *sendReview) checkDiskOrSlave() *inquiry {
 	case slave && (!disk || slices.ContainsFunc(r.slaves, (*nodeEvidence).isSilent)):
 		return r.checkSlaves(wait)
 	case disk && !slave:
-		return newInquiry(wait.And(r.settings.citeKeys("flushDiskType")), results.StageStore).suspect(certain, results.CauseDisk)
+		return newInquiry(wait.And(r.settings.citeKeys("flushDiskType")), results.StageStore).blame(results.CauseDisk)
 	}
 
-	q := newInquiry(wait, results.StageStore, results.StageReplication).suspect(likely, results.CauseDisk, results.CauseReplication)
+	q := newInquiry(wait, results.StageStore, results.StageReplication)
 	if r.phase.run.isProxied() {
-		q.suspect(likely, results.CauseProxy)
+		q.stages = slices.Insert(q.stages, 0, results.StageProxy)
 	}
 	return q
 }

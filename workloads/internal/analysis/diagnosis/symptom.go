@@ -15,36 +15,23 @@ const minMissingShare = 0.1
 func (p *phaseEvidence) troubleFindings() (all []candidate) {
 	p.countMissing()
 
-	for _, key := range p.troubleKeys() {
-		if t := p.troubles[key]; t.symptom() != "" && !t.isEcho() {
+	for _, t := range p.troubles() {
+		if !t.isEcho() {
 			all = append(all, t.explain(t.describe())...)
 		}
 	}
 	return all
 }
 
-func (p *phaseEvidence) troubleKeys() (keys []troubleKey) {
-	for key := range p.troubles {
-		keys = append(keys, key)
-	}
-
-	slices.SortFunc(keys, func(a, b troubleKey) int {
-		return cmp.Or(cmp.Compare(a.broker, b.broker), cmp.Compare(b.operation, a.operation))
-	})
-	return keys
-}
-
 // isInTrouble reports whether a broker has any symptom.
 func (p *phaseEvidence) isInTrouble(broker string) bool {
-	return slices.ContainsFunc(p.troubleKeys(), func(key troubleKey) bool {
-		return key.broker == broker && p.troubles[key].symptom() != ""
-	})
+	return slices.ContainsFunc(p.troubles(), func(t *trouble) bool { return t.broker == broker })
 }
 
 // isEcho reports whether a trouble follows from another that has a finding.
 func (t *trouble) isEcho() bool {
-	for key, other := range t.phase.troubles {
-		if key.operation != results.OpSend || other == t || other.symptom() == "" {
+	for _, other := range t.phase.troubles() {
+		if other.operation != results.OpSend || other.series == t.series {
 			continue
 		}
 
@@ -89,11 +76,13 @@ func (p *phaseEvidence) countMissing() {
 			continue
 		}
 
-		t := p.troubleOf(troubleKey{broker: broker, operation: operation})
-		t.missing = min(total.Latency.Failed, int64((highest-share)*float64(findOperation(p.Brokers, results.OpSend, broker).Count)))
-		if t.length == 0 {
-			t.widenToPhase()
+		s := p.seriesOf(troubleKey{broker: broker, operation: operation})
+		if len(s.episodes) == 0 {
+			s.episodes = append(s.episodes, s.wholePhase())
 		}
+
+		sent := findOperation(p.Brokers, results.OpSend, broker).Count
+		s.episodes[0].missing = min(total.Latency.Failed, int64((highest-share)*float64(sent)))
 	}
 }
 
@@ -104,25 +93,6 @@ func findOperation(all []results.Operation, name, broker string) *results.Operat
 		return nil
 	}
 	return &all[i]
-}
-
-// widenToPhase makes a trouble cover its whole phase. That is for a symptom which no single interval shows.
-func (t *trouble) widenToPhase() {
-	p := t.phase
-	t.samples = p.samples
-	t.fromMillis = 0
-	t.toMillis = 0
-	t.delivered = p.receivedFrom(t.broker)
-
-	t.own.latency = t.own.latency.plus(t.calm.latency.value(), t.calm.latency.weight)
-	t.own.typical = t.own.typical.plus(t.calm.typical.value(), t.calm.typical.weight)
-	t.own.longest = max(t.own.longest, t.calm.longest)
-	t.calm = tally{}
-	t.others = tally{}
-
-	if sends := findOperation(p.Brokers, results.OpSend, t.broker); sends != nil {
-		t.sends = tally{latency: mean{}.plus(sends.Latency.Mean, float64(sends.Count)), bytes: sends.Bytes, errors: sends.Failures()}
-	}
 }
 
 // path returns the evidence about the sends to the broker during the trouble.
@@ -144,11 +114,29 @@ func (t *trouble) path() *sendPath {
 	return t.phase.newSendPath(&t.samples, sends, t.delivered)
 }
 
-// explain completes the description of a symptom with its causes.
+// explain completes the description of a symptom. A known event is the first explanation.
 func (t *trouble) explain(symptom results.Finding) []candidate {
+	review := &sendReview{sendPath: t.path(), trouble: t}
+	symptom.Where = review.name
+	if t.operation == results.OpSend {
+		symptom.Evidence = review.describeErrors().And(symptom.Evidence)
+	}
+
+	found := t.explainBySamples(symptom)
+	if t.isDueToEvent(found[0]) {
+		found = []candidate{{Finding: t.event.explain(symptom), impact: t.impact()}}
+	}
+
+	for i := range found {
+		found[i].trouble = t
+	}
+	return found
+}
+
+func (t *trouble) explainBySamples(symptom results.Finding) []candidate {
+	on := t.phase.target()
 	path := t.path()
 	history := t.phase.run.historyOf(path.name)
-	symptom.Where = path.name
 
 	if t.phase.run.Profile.System != "" {
 		return []candidate{{Finding: path.explainOtherSystem(symptom), impact: t.impact()}}
@@ -156,12 +144,11 @@ func (t *trouble) explain(symptom results.Finding) []candidate {
 
 	if t.operation != results.OpSend {
 		review := &deliveryReview{sendPath: path, trouble: t, history: history}
-		return []candidate{{Finding: review.inquire().conclude(symptom), impact: t.impact()}}
+		return []candidate{{Finding: review.inquire().conclude(symptom, on), impact: t.impact()}}
 	}
 
 	review := &sendReview{sendPath: path, trouble: t, history: history}
-	symptom.Evidence = symptom.Evidence.And(review.describeErrors())
-	first := candidate{Finding: review.inquire().conclude(symptom), impact: t.impact()}
+	first := candidate{Finding: review.inquire().conclude(symptom, on), impact: t.impact()}
 	first.isRejection = review.checkRejections() != nil
 	if first.Cause != results.CauseNetworkDelay {
 		return []candidate{first}
@@ -173,7 +160,7 @@ func (t *trouble) explain(symptom results.Finding) []candidate {
 		return []candidate{first}
 	}
 
-	second := candidate{Finding: behind.conclude(symptom), impact: first.impact * path.inside / (path.inside + path.network)}
+	second := candidate{Finding: behind.conclude(symptom, on), impact: first.impact * path.inside / (path.inside + path.network)}
 	first.impact -= second.impact
 	return []candidate{first, second}
 }
@@ -181,10 +168,10 @@ func (t *trouble) explain(symptom results.Finding) []candidate {
 // explainOtherSystem completes a symptom of another system than RocketMQ, of which the run sees only the network.
 func (s *sendPath) explainOtherSystem(symptom results.Finding) results.Finding {
 	if q := s.checkNetwork(); q != nil {
-		return q.conclude(symptom)
+		return q.conclude(symptom, s.phase.target())
 	}
 
-	finding := newInquiry(i18n.None).conclude(symptom)
+	finding := newInquiry(i18n.None).conclude(symptom, s.phase.target())
 	finding.NextStep = i18n.Sprintf("read the system's own metrics and logs for that time")
 	return finding
 }
@@ -195,13 +182,11 @@ func (t *trouble) describe() results.Finding {
 
 	switch f.Symptom {
 	case results.SymptomFailingSends:
-		f.What = i18n.Sprintf("%s of its sends fail", i18n.Percent(t.failureShare()))
+		f.What = describeFailures(t.own.errors)
 	case results.SymptomSlowSends:
 		f.What = i18n.Sprintf("sends are slow")
 	case results.SymptomStalls:
-		f.What = i18n.Sprintf("sends stall for up to %s", i18n.Micros(t.own.longest))
-	case results.SymptomNoSends:
-		f.What = i18n.Sprintf("it gets no sends for %s", i18n.Micros(t.outage))
+		f.What = i18n.Sprintf("sends stall for up to %s", i18n.Micros(t.longestStall()))
 	case results.SymptomSlowDelivery:
 		f.What = i18n.Sprintf("messages are delivered late")
 	}
@@ -211,6 +196,15 @@ func (t *trouble) describe() results.Finding {
 		f.Evidence = f.Evidence.And(i18n.Sprintf("it has delivered a smaller share of its messages than the other brokers"))
 	}
 	return f
+}
+
+func describeFailures(count int64) i18n.Message {
+	return i18n.Sprintf("%s {send fails|sends fail}", i18n.Count(count))
+}
+
+// longestStall also counts the waits that no acknowledgement has ended.
+func (t *trouble) longestStall() float64 {
+	return max(t.own.longest, cmp.Or(t.stalls.length.value(), t.outage))
 }
 
 // describeTimes compares the times in the trouble with those of the other brokers, or else with those of the calm periods.
@@ -234,7 +228,7 @@ func (t *trouble) describeTimes() (times i18n.Message) {
 	case t.others.latency.weight > 0:
 		return i18n.Sprintf("%s (other brokers: %s and %s)", times,
 			i18n.Micros(t.others.latency.value()), i18n.Micros(t.others.longest))
-	case t.calm.latency.weight > 0:
+	case t.calm.latency.weight > 0 && t.toMillis > 0:
 		return i18n.Sprintf("%s (at other times: %s and %s)", times,
 			i18n.Micros(t.calm.latency.value()), i18n.Micros(t.calm.longest))
 	}
@@ -248,16 +242,11 @@ func (r *sendReview) describeErrors() i18n.Message {
 		return i18n.None
 	}
 
-	count := i18n.Count(r.trouble.own.errors)
 	reason := results.DescribeSendError(name)
 	if remark := r.mainRejection().Remark; remark != "" {
-		const maxRunes = 90
-		if runes := []rune(remark); len(runes) > maxRunes {
-			remark = string(runes[:maxRunes]) + "…"
-		}
-		return i18n.Sprintf("%s {send|sends} failed, most often with the error: %s (\"%s\")", count, reason, remark)
+		return i18n.Sprintf("the most frequent error was: %s (\"%s\")", reason, remark)
 	}
-	return i18n.Sprintf("%s {send|sends} failed, most often with the error: %s", count, reason)
+	return i18n.Sprintf("the most frequent error was: %s", reason)
 }
 
 // earlyFindings returns a finding for each broker that has delivered messages before they were due. The ledger does not say in
@@ -278,8 +267,7 @@ func (p *phaseEvidence) earlyFindings() (all []candidate) {
 	}
 
 	for _, broker := range sortedKeys(listed) {
-		t := &trouble{troubleKey: troubleKey{broker: broker, operation: results.OpDelivery}, phase: p}
-		t.widenToPhase()
+		t := p.seriesOf(troubleKey{broker: broker, operation: results.OpDelivery}).wholePhase()
 
 		path := t.path()
 		review := &deliveryReview{sendPath: path, trouble: t, history: p.run.historyOf(path.name)}
@@ -289,7 +277,8 @@ func (p *phaseEvidence) earlyFindings() (all []candidate) {
 			What:     i18n.Sprintf("delayed messages are delivered early"),
 			Evidence: i18n.Sprintf("%s {message|messages} of the run came before they were due", i18n.Count(early)),
 		}
-		all = append(all, candidate{Finding: review.checkTimers(-1).conclude(symptom), impact: failureCost * float64(early)})
+		finding := review.checkTimers(-1).conclude(symptom, p.target())
+		all = append(all, candidate{Finding: finding, trouble: t, impact: failureCost * float64(early)})
 	}
 	return all
 }
@@ -310,8 +299,7 @@ func (p *phaseEvidence) thresholdFindings(known []candidate) (all []candidate) {
 			continue
 		}
 
-		t := p.troubleOf(p.findSlowHalf(broker, threshold.Operation))
-		t.widenToPhase()
+		t := p.seriesOf(p.findSlowHalf(broker, threshold.Operation)).wholePhase()
 
 		symptom := results.Finding{
 			Symptom:  results.SymptomSlowDelivery,

@@ -38,7 +38,7 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 		"all sends fail, because the slave is gone": {func(m *model) {
 			rejectAll(m, noSlave)
 			m.b.slave = results.NodeSample{Unanswered: 2, Refused: 2, Unlisted: true}
-		}, "failingSends 0-10: slaveDown b b/1", "100% of its sends fail"},
+		}, "failingSends 0-10: slaveDown b b/1", "1,000 sends fail"},
 		"the slave runs, but does not replicate": {func(m *model) { rejectAll(m, noSlave) },
 			"failingSends 0-10: replication b b/1", "its slaves respond"},
 		"a full disk": {func(m *model) {
@@ -74,13 +74,13 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 			m.a.settings = asyncMaster
 			m.b.settings = asyncMaster
 			m.atSecond = everyThirdSecond(func(b *brokerModel) { b.appendStall = 500_000 })
-		}, "stalls 2-9: disk|memory b", "3 of 3 stalls"},
+		}, "stalls 2-9: unexplained b", "3 of 3 stalls"},
 		"appends stall, and stop the other threads": {func(m *model) {
 			m.atSecond = everyThirdSecond(func(b *brokerModel) {
 				pause(b)
 				b.appendStall = 200_000
 			})
-		}, "stalls 2-9: disk|pauses|memory b", "/proc/pressure"},
+		}, "stalls 2-9: unexplained b", "vmstat"},
 		"collections that hardly move the mean": {func(m *model) { m.atSecond = everyThirdSecond(pause) },
 			"stalls 2-9: pauses b", "up to 181 ms"},
 		"one freeze": {func(m *model) {
@@ -122,7 +122,7 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 		"a few large messages of others keep the link's queue full": {func(m *model) {
 			m.b.network = 100_000
 			m.b.otherBytes = 5e6
-		}, "slowSends 0-10: otherTraffic|networkDelay|bandwidth b", "for other clients"},
+		}, "slowSends 0-10: unexplained b", "for other clients"},
 		"no write permission from the start": {func(m *model) {
 			m.group.Exclusive = false
 			m.b.queues.Write = 0
@@ -135,7 +135,7 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 		"a planned restart": {func(m *model) {
 			rejectAll(m, noSlave)
 			m.finish = func(run *results.Run, _ *results.Samples) {
-				run.Faults = []results.Fault{{Action: "restart", Broker: "b", Role: results.RoleMaster, ForMillis: 3000}}
+				run.Faults = []results.Fault{{Action: "restart", Broker: "b", Role: results.RoleMaster, ForMillis: 10_000}}
 			}
 		}, "", ""},
 		"the outage of a planned kill begins in the interval before it": {func(m *model) {
@@ -146,12 +146,12 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 				}}
 			}
 		}, "", ""},
-		"a restart excuses only its own time": {func(m *model) {
+		"failures go on after a restart": {func(m *model) {
 			rejectAll(m, noSlave)
 			m.finish = func(run *results.Run, _ *results.Samples) {
-				run.Faults = []results.Fault{{Action: "restart", Broker: "b", Role: results.RoleMaster, AtMillis: -4500}}
+				run.Faults = []results.Fault{{Action: "restart", Broker: "b", Role: results.RoleMaster, ForMillis: 5500}}
 			}
-		}, "failingSends 6-10: replication b b/1", ""},
+		}, "failingSends 6-10: event b", ""},
 		"a few failures do not hide late deliveries": {func(m *model) {
 			m.b.rejected = 1
 			m.b.rejection = results.Rejection{Code: 16, Name: "NO_PERMISSION"}

@@ -54,7 +54,7 @@ func checkReadable(route results.TopicRoute) []results.Finding {
 			return []results.Finding{newFinding(results.CausePermission, broker,
 				i18n.Sprintf("it stores messages that nobody may read"),
 				i18n.Sprintf("the route of topic %s has %d write queues on it, and no read permission", route.Name, q.Write),
-				describeCause(results.CausePermission).advice)}
+				adviseOnAnyTarget(results.CausePermission))}
 		}
 
 		if q.Write > q.Read {
@@ -81,7 +81,7 @@ func checkSpread(route results.TopicRoute, masters []string) []results.Finding {
 		finding := newFinding(results.CausePermission, masters[i], i18n.Sprintf("it gets no sends, because a permission is missing"),
 			i18n.Sprintf("the route of topic %s has %d read queues on it, and no write permission",
 				route.Name, route.Brokers[masters[i]].Read),
-			describeCause(results.CausePermission).advice)
+			adviseOnAnyTarget(results.CausePermission))
 		finding.Symptom = results.SymptomNoSends
 		return []results.Finding{finding}
 	}

@@ -38,25 +38,25 @@ const (
 	minStallShare = 0.015
 )
 
-// troubleKey identifies a trouble within a phase. Its operation is results.OpSend, OpReceive or OpDelivery.
+// troubleKey identifies a series within a phase. Its operation is results.OpSend, OpReceive or OpDelivery.
 type troubleKey struct{ broker, operation string }
 
-// trouble has the evidence of those intervals of a phase in which an operation was clearly worse on a broker than it should be.
+// trouble is one episode in which an operation was clearly worse on a broker than it should be. It has
+// the evidence of the bad intervals.
 type trouble struct {
-	troubleKey
+	*series
 	samples
-	phase                *phaseEvidence
 	fromMillis, toMillis int64
-	calmLevel            float64 // the typical time of the broker's calm periods; +Inf if it is not known
+	event                *knownEvent // during which it began, or nil
 
-	own       tally // of the operation
-	others    tally // of the other brokers, in the same intervals
-	calm      tally // of the same broker, in the other intervals
-	sends     tally
-	delivered results.DeliveryTimes // as fromFastestStore gives them
+	own    tally // of the operation
+	others tally // of the other brokers, in the same intervals
+	// peer is the median other broker, and paired is own in the intervals that have such a broker.
+	peer, paired tally
+	sends        tally
+	delivered    results.DeliveryTimes // as fromFastestStore gives them
 
-	slowRun, longestSlowRun int   // intervals in a row
-	heldUpUntilMillis       int64 // the end of the latest interval in which messages waited, and did not only fail
+	slowRun, longestSlowRun int // intervals in a row
 	outage                  float64
 	stalls                  stalls
 	missing                 int64 // messages that were never delivered
@@ -217,8 +217,8 @@ func (r *runEvidence) findTroubles(rec *results.Record) {
 	})
 
 	for _, phase := range r.phases {
-		for _, t := range phase.troubles {
-			t.stalls.end()
+		for _, s := range phase.series {
+			s.endEpisode()
 		}
 	}
 }
@@ -255,7 +255,7 @@ func (p *phaseEvidence) reviewInterval(point, previous *results.Point) {
 	for _, operation := range []string{results.OpSend, results.OpReceive, results.OpDelivery} {
 		for broker := range byOperation[operation] {
 			if operation == results.OpSend || !p.hasSlowSends(broker, point) {
-				p.troubleOf(troubleKey{broker: broker, operation: operation}).review(in, byOperation[operation])
+				p.seriesOf(troubleKey{broker: broker, operation: operation}).episodeAt(in).review(in, byOperation[operation])
 			}
 		}
 	}
@@ -264,21 +264,15 @@ func (p *phaseEvidence) reviewInterval(point, previous *results.Point) {
 // hasSlowSends reports whether the sends to a broker were held up in an interval, or just before it.
 func (p *phaseEvidence) hasSlowSends(broker string, point *results.Point) bool {
 	return slices.ContainsFunc([]string{broker, results.Unattributed}, func(name string) bool {
-		sends := p.troubles[troubleKey{broker: name, operation: results.OpSend}]
+		sends := p.series[troubleKey{broker: name, operation: results.OpSend}]
 		return sends != nil && sends.heldUpUntilMillis > 0 && point.EndMillis-point.SpanMillis <= sends.heldUpUntilMillis
 	})
-}
-
-func (p *phaseEvidence) troubleOf(key troubleKey) *trouble {
-	if p.troubles[key] == nil {
-		p.troubles[key] = &trouble{troubleKey: key, samples: newSamples(), phase: p, calmLevel: p.run.measureCalmLevel(key)}
-	}
-	return p.troubles[key]
 }
 
 // review adds an interval to the trouble, or to the calm periods. byBroker has the operation of each broker.
 func (t *trouble) review(in *interval, byBroker map[string]observation) {
 	own := byBroker[t.broker]
+	t.total.add(own)
 	peer := t.medianPeer(byBroker)
 	isSlow := t.isSlow(in, own, min(peer.typical, t.calmLevel))
 	hasStall := t.hasStall(in, own, peer)
@@ -299,6 +293,11 @@ func (t *trouble) review(in *interval, byBroker map[string]observation) {
 
 	if isSlow || hasStall || outage > 0 {
 		t.heldUpUntilMillis = in.EndMillis
+	}
+
+	if peer.count > 0 {
+		t.peer.add(peer)
+		t.paired.add(own)
 	}
 
 	t.outage += outage
@@ -388,6 +387,7 @@ func (t *trouble) measureOutage(in *interval) (micros float64) {
 func (t *trouble) addInterval(in *interval, byBroker map[string]observation) {
 	if t.length == 0 {
 		t.fromMillis = in.EndMillis - in.SpanMillis
+		t.event = t.phase.run.findEvent(t.broker, in)
 	}
 	t.toMillis = in.EndMillis
 	t.add(in.Point, func(broker string) bool { return broker == "" || covers(t.broker, broker) })
@@ -409,8 +409,8 @@ func (t *trouble) addInterval(in *interval, byBroker map[string]observation) {
 // symptom returns the worst that the messages have suffered, or "" if the trouble is too small for a finding.
 func (t *trouble) symptom() results.Symptom {
 	isSlow := t.isSteady()
-	recurs := t.stalls.length.weight >= minStalls && t.stalls.length.sum >= minStallShare*t.phase.length
-	hasStalls := recurs || t.stalls.length.value() >= longStall
+	recurs := t.allStalls.weight >= minStalls && t.allStalls.sum >= minStallShare*t.phase.length
+	hasStalls := (recurs && t.stalls.length.weight > 0) || t.stalls.length.value() >= longStall
 
 	if t.operation != results.OpSend {
 		if isSlow || hasStalls || t.outage > 0 || t.missing > 0 {
@@ -419,9 +419,9 @@ func (t *trouble) symptom() results.Symptom {
 		return ""
 	}
 
-	hasFailures := t.own.errors >= minFailures
+	hasFailures := t.hasFailures()
 	switch {
-	case hasFailures && t.failureShare() >= minFailureShare:
+	case t.own.errors >= minFailures && t.total.failureShare() >= minFailureShare:
 		return results.SymptomFailingSends
 	case isSlow:
 		return results.SymptomSlowSends
@@ -429,8 +429,8 @@ func (t *trouble) symptom() results.Symptom {
 		return results.SymptomStalls
 	case hasFailures:
 		return results.SymptomFailingSends
-	case t.outage > 0:
-		return results.SymptomNoSends
+	case t.outage >= longStall:
+		return results.SymptomStalls
 	}
 	return ""
 }
@@ -440,10 +440,24 @@ func (t *trouble) isSteady() bool {
 	return t.longestSlowRun >= min(minSlowIntervals, max(1, t.phase.intervals-1))
 }
 
-// failureShare returns the share of the phase's sends to the broker that have failed.
-func (t *trouble) failureShare() float64 {
-	failed := float64(t.own.errors)
-	return ratio(failed, failed+t.own.latency.weight+t.calm.latency.weight)
+func (t *trouble) hasFailures() bool { return t.own.errors > 0 && t.total.errors >= minFailures }
+
+func (t *tally) failureShare() float64 {
+	return ratio(float64(t.errors), float64(t.errors)+t.latency.weight)
+}
+
+// standsOut reports whether the broker was clearly worse off than the others at the same time. Only
+// then is it the place of the symptom.
+func (t *trouble) standsOut() bool {
+	switch {
+	case t.peer.latency.weight == 0, t.missing > 0:
+		return true
+	case t.symptom() == results.SymptomFailingSends:
+		return t.paired.failureShare() >= outlierFactor*t.peer.failureShare()
+	case t.isSteady():
+		return t.paired.typical.value() >= outlierFactor*t.peer.typical.value()
+	}
+	return max(t.paired.tail, t.outage) >= outlierFactor*t.peer.tail
 }
 
 // impact returns the delay that the trouble has caused, summed over the messages.

@@ -14,17 +14,17 @@ const minOtherMessages = 100
 
 // sharedResources are the causes that other clients can bring about.
 var sharedResources = []results.Cause{
-	results.CauseBandwidth, results.CauseNetworkDelay, results.CauseBrokerCPU, results.CauseDisk, results.CauseMemory,
+	results.CauseBandwidth, results.CauseNetworkDelay, results.CauseBrokerCPU, results.CauseDisk,
 	results.CauseSendThreads, results.CausePullThreads, results.CauseDispatch, results.CauseTimers, results.CauseReplication,
 }
 
-// considerOtherTraffic adds the traffic of other clients to an inquiry that suspects a resource which they share. Nearly every
-// production broker has such traffic, so it is a suspect only where it stands out.
+// considerOtherTraffic adds the traffic of other clients to the evidence. Nearly every production
+// broker has such traffic, so it is the cause only of a wait on the link, and only where it stands out.
 func (s *sendPath) considerOtherTraffic(q *inquiry) {
 	history := s.phase.run.historyOf(s.name)
 	traffic := history.traffic()
-	isUnexplained := len(q.suspects) == 0
-	if traffic.othersLoad() == 0 || (!isUnexplained && !q.hasSuspect(sharedResources...)) {
+	isRelevant := !q.hasCause() || slices.Contains(sharedResources, q.cause)
+	if s.phase.target().isPrivate || traffic.othersLoad() == 0 || !isRelevant {
 		return
 	}
 	q.cite(describeOtherTraffic(traffic, history.otherTraffic))
@@ -33,23 +33,23 @@ func (s *sendPath) considerOtherTraffic(q *inquiry) {
 	for _, busy := range history.otherTraffic {
 		otherBytes += busy.BytesPerSecond
 	}
-
 	outweighsRun := traffic.othersShare() >= 1 || otherBytes >= traffic.ownBytes
-	standsOut := !slices.ContainsFunc(s.phase.nodesWith(results.RoleMaster), func(n *nodeEvidence) bool {
-		isAsBusy := worseFactor*s.phase.run.historyOf(n.Name).traffic().othersLoad() > traffic.othersLoad()
-		return n.Name != s.name && isAsBusy && !s.phase.isInTrouble(n.Name)
+
+	calmPeers := slices.DeleteFunc(s.phase.nodesWith(results.RoleMaster), func(n *nodeEvidence) bool {
+		return n.Name == s.name || s.phase.isInTrouble(n.Name)
+	})
+	isHarmlessElsewhere := slices.ContainsFunc(calmPeers, func(n *nodeEvidence) bool {
+		return worseFactor*s.phase.run.historyOf(n.Name).traffic().othersLoad() > traffic.othersLoad()
 	})
 
 	switch {
-	case !outweighsRun || !standsOut:
-	case q.isDecided() && q.hasSuspect(results.CauseBandwidth):
+	case !outweighsRun || isHarmlessElsewhere:
+	case q.cause == results.CauseBandwidth:
 		// Whoever sends the most fills the link.
-		q.reopen(certain, results.CauseOtherTraffic)
-	case q.hasSuspect(results.CauseNetworkDelay):
-		// A link that is always full has a queue of constant length.
-		q.reopen(likely, results.CauseOtherTraffic).suspect(possible, results.CauseBandwidth)
-	default:
-		q.reopen(likely, results.CauseOtherTraffic)
+		q.blame(results.CauseOtherTraffic)
+	case q.cause == results.CauseNetworkDelay:
+		// A link that is always full has a queue of constant length, and so looks like a long one.
+		q.blame(results.CauseUnexplained)
 	}
 }
 
@@ -79,16 +79,9 @@ func describeOtherTraffic(t traffic, busiest []results.Traffic) i18n.Message {
 	return evidence
 }
 
-// considerSettings adds what sets the broker's configuration apart. That is a suspect unless the cause is known.
+// considerSettings adds to the evidence what sets the broker's configuration apart.
 func (s *sendPath) considerSettings(q *inquiry) {
-	differences := s.citeDifferences()
-	if differences.IsZero() || q.where != "" {
-		return
-	}
-
-	q.cite(differences)
-	if !q.isDecided() && !q.hasSuspect(results.CauseSetting) {
-		lastShown := min(len(q.suspects), maxCandidates-1)
-		q.suspects = slices.Insert(q.suspects, lastShown, suspect{cause: results.CauseSetting, fit: likely})
+	if q.where == "" {
+		q.cite(s.citeDifferences())
 	}
 }

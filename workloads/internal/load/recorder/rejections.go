@@ -122,5 +122,9 @@ func cleanRemark(s string) string {
 		end--
 	}
 
+	// A word is cut only if it is most of the remark.
+	if space := strings.LastIndexByte(s[:end+1], ' '); space > end/2 {
+		end = space
+	}
 	return s[:end] + ellipsis
 }

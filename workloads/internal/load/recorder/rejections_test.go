@@ -108,6 +108,7 @@ func TestCleanRemark(t *testing.T) {
 		"  a\tb\r\n\x00c\x1b[31m ":     "a b c [31m",
 		"\xff\xfeok":                   "ok",
 		"":                             "",
+		strings.Repeat("word ", 50):    strings.Repeat("word ", 38) + "word…",
 		strings.Repeat("é", 150):       strings.Repeat("é", 98) + "…",
 		"x" + strings.Repeat("é", 150): "x" + strings.Repeat("é", 98) + "…",
 	} {
