@@ -84,7 +84,7 @@ test-kubernetes: ## deploy/ and --on kubernetes with real pods; needs Linux, roo
 
 # In the package's directory, go test prints each line at once.
 test-diagnosis: ## the findings, against the causes of production incidents; needs Linux, root and Java; CAUSES, SIZES, HEALTHY, SEED and ASIDE=1 select, KEEP=DIR keeps the runs, RESCORE=DIR scores kept runs again
-	@cd test/diagnosis && $(GO) test -vet=off -tags diagnosis -timeout 0 -causes '$(CAUSES)' -sizes '$(SIZES)' $(if $(ASIDE),-aside) \
+	@cd test/diagnosis && $(GO) test -vet=off -tags diagnosis -run TestBlind -timeout 0 -causes '$(CAUSES)' -sizes '$(SIZES)' $(if $(ASIDE),-aside) \
 	  -healthy $(or $(HEALTHY),-1) -seed $(or $(SEED),1) -keep '$(abspath $(KEEP))' -rescore '$(abspath $(RESCORE))' -program '$(abspath $(RMQBENCH))'
 
 test-capacity: ## the capacity search, against targets with a known limit; takes 45 minutes on two cores; KINDS=rate,link, SEARCHES and SEED select, KEEP=DIR keeps the searches

@@ -241,11 +241,7 @@ func rescore(t *testing.T, dir string) (all outcomes) {
 	harness.Must(t, err)
 
 	for _, file := range files {
-		var want truth
-		text, err := os.ReadFile(file)
-		harness.Must(t, err)
-		harness.Must(t, json.Unmarshal(text, &want))
-
+		want := readTruth(t, filepath.Dir(file))
 		isSelected := *causesFlag == "" || slices.Contains(strings.Split(*causesFlag, ","), want.Name)
 		if !isSelected || (want.Set == asideSet && !*asideFlag) {
 			continue

@@ -1,8 +1,5 @@
 //go:build e2e || diagnosis
 
-// Package diagnosis tests the findings of rmqbench from outside. It reproduces the cause of a production incident by its
-// real mechanism, gives a run only the cluster's address, and compares the findings with the truth. It knows nothing of
-// the rules behind them.
 package diagnosis
 
 import (
@@ -51,11 +48,7 @@ const (
 	oneThread  layout = "oneThread"  // SYNC_FLUSH, for which the send threads wait; broker-b has a single one
 )
 
-var masters = []string{"broker-a", "broker-b"}
-
 func slaveOf(master string) string { return master + "-s" }
-
-func otherMaster(master string) string { return masters[1-slices.Index(masters, master)] }
 
 func loadProfile(t *testing.T, on target, l layout) *profiles.Profile {
 	settings := map[string]string{"flushDiskType": "ASYNC_FLUSH", "mappedFileSizeCommitLog": "134217728"}

@@ -1,5 +1,3 @@
-//go:build diagnosis
-
 package diagnosis
 
 import (

@@ -14,16 +14,6 @@ import (
 	"rmqbench/test/internal/harness"
 )
 
-// size is how hard a cause strikes. At the size overload, the run's own rate is more than the afflicted broker can take.
-type size string
-
-const (
-	mild     size = "mild"
-	moderate size = "moderate"
-	severe   size = "severe"
-	overload size = "overload"
-)
-
 var (
 	threeSizes = []size{mild, moderate, severe}
 	allSizes   = []size{mild, moderate, severe, overload}
@@ -31,10 +21,6 @@ var (
 
 // bySize returns the value for the size of a trial. The values are in the order of allSizes.
 func bySize[T any](tr *trial, values ...T) T { return values[slices.Index(allSizes, tr.Size)] }
-
-// trueCauses has the names that the vocabulary of findings has for a cause. If a name has words, the text of the finding
-// must contain one of them, because the name alone does not tell the user what to change.
-type trueCauses map[results.Cause][]string
 
 // cause is a way to harm a run, and what a user would accept as its diagnosis.
 type cause struct {
@@ -45,26 +31,6 @@ type cause struct {
 	// inject adds the cause to a healthy trial, whose place is the afflicted master. It may change the truth.
 	inject func(*trial)
 }
-
-// The sets of trials, which are scored separately.
-const (
-	developmentSet = "development"
-	asideSet       = "set aside"
-	healthySet     = "healthy"
-)
-
-// truth is the file truth.json, which is all that scoring needs besides the record of the run.
-type truth struct {
-	Set      string            `json:"set"`
-	Name     string            `json:"name"` // of the cause
-	Size     size              `json:"size,omitempty"`
-	Injected string            `json:"injected"` // for the reader
-	Where    string            `json:"where,omitempty"`
-	Symptoms []results.Symptom `json:"symptoms,omitempty"`
-	Causes   trueCauses        `json:"causes,omitempty"`
-}
-
-const truthFile = "truth.json"
 
 // trial is a run whose truth is known.
 type trial struct {
