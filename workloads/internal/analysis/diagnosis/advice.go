@@ -43,6 +43,8 @@ func (t target) adviseOnStages(stages []results.Stage) i18n.Message {
 		return i18n.Sprintf("run `mqadmin haStatus` while it happens: it shows whether a slave is behind")
 	case has(results.StageDelivery):
 		return i18n.Sprintf("run again with another --driver, which tells the client from the broker")
+	case has(results.StageNetwork) && len(stages) == 1:
+		return t.advise(results.CauseBandwidth)
 	case has(results.StageNetwork) && !t.isLocal:
 		return i18n.Sprintf("run again from a machine beside the broker, which tells the network from the broker")
 	case t.isLocal:

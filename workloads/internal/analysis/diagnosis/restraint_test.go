@@ -64,14 +64,14 @@ func TestFindingsSayOnlyWhatWasShown(t *testing.T) {
 		}, "unexplained cluster", "CPU"},
 		"short polling on both masters": {func(m *model) {
 			m.a.settings = map[string]string{"longPollingEnable": "false"}
-			m.a.wait = 519_000
+			m.a.wait = 490_000
 			m.b.settings = m.a.settings
 			m.b.wait = 515_000
 			m.b.dispatch = 300_000
 		}, "setting cluster", "consume queues"},
 		"one broker is just above the limit, and the other just below": {func(m *model) {
-			m.a.wait = 490_000
-			m.b.wait = 515_000
+			m.a.wait = 390_000
+			m.b.wait = 415_000
 		}, "unexplained cluster", ""},
 		"failed sends that were stored with each attempt": {func(m *model) {
 			m.b.rejected = 90

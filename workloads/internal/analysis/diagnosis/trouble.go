@@ -11,9 +11,10 @@ import (
 // An interval is slow from the first limit on. It is so from the second limit on if it is worseFactor times as slow as the other
 // brokers, or as the broker's calm periods. All limits rise with the noise of the machine.
 const (
-	slowSend           = 15 * millisecond // of the median
-	clearlySlowerSend  = 8 * millisecond
-	slowWait           = 500 * millisecond // of the mean, from the acknowledgement to the handler
+	slowSend          = 15 * millisecond // of the median
+	clearlySlowerSend = 8 * millisecond
+	// slowWait is a mean, from the acknowledgement to the handler. It is clearly below the 500 ms of short polling.
+	slowWait           = 400 * millisecond
 	clearlySlowerWait  = 40 * millisecond
 	slowTimer          = 2000 * millisecond // of the median; timers have a precision of 1 s
 	clearlySlowerTimer = 1200 * millisecond
