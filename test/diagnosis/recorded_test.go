@@ -15,22 +15,31 @@ func TestRecordedTrials(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	var all outcomes
-	for _, archive := range archives {
-		record, err := results.OpenArchive(archive, t.TempDir())
-		if err != nil {
-			t.Fatal(err)
+	all := make(outcomes, len(archives))
+	t.Run("trial", func(t *testing.T) {
+		for i, archive := range archives {
+			t.Run(filepath.Base(archive), func(t *testing.T) {
+				t.Parallel()
+
+				all[i] = scoreArchive(t, archive)
+			})
 		}
-
-		run := &record.Run
-		run.Diagnosis = runner.Diagnose(record)
-		o := scoreTrial(readTruth(t, record.Dir), run)
-		all = append(all, o)
-
-		t.Logf("%s: %s | found %s | %s", filepath.Base(archive), o.summary(),
-			describeFindings(run.Diagnosis.Findings), describeTraffic(run, o.Where))
-	}
+	})
 
 	all.printTables()
 	all.checkLimits(t)
+}
+
+func scoreArchive(t *testing.T, archive string) outcome {
+	record, err := results.OpenArchive(archive, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	run := &record.Run
+	run.Diagnosis = runner.Diagnose(record)
+	o := scoreTrial(readTruth(t, record.Dir), run)
+
+	t.Logf("%s | found %s | %s", o.summary(), describeFindings(run.Diagnosis.Findings), describeTraffic(run, o.Where))
+	return o
 }

@@ -97,7 +97,8 @@ func adviseOnThisMachine(cause results.Cause) i18n.Message {
 func adviseOnJava(cause results.Cause) i18n.Message {
 	switch cause {
 	case results.CausePauses:
-		return i18n.Sprintf("look for these pauses in its garbage collection log; if they are not there, its machine or container pauses")
+		return i18n.Sprintf(
+			"look for these pauses in its garbage collection log; if they are not there, its machine or container pauses")
 	case results.CauseNoResponse:
 		return i18n.Sprintf("check that its process runs, and read the end of its broker.log and of its garbage collection log")
 	case results.CauseSendThreads:
@@ -147,7 +148,8 @@ func adviseOnAnyTarget(cause results.Cause) i18n.Message {
 	case results.CauseSlaveDown:
 		return i18n.Sprintf("bring the slave back; mqadmin haStatus shows which slaves follow the master")
 	case results.CauseDispatch:
-		return i18n.Sprintf("watch dispatchBehindBytes with mqadmin brokerStatus, and check the disk of its consume queues and its index")
+		return i18n.Sprintf(
+			"watch dispatchBehindBytes with mqadmin brokerStatus, and check the disk of its consume queues and its index")
 	case results.CauseTimers:
 		return i18n.Sprintf("watch timerReadBehind and scheduleMessageOffset with mqadmin brokerStatus")
 	case results.CauseUnregistered:

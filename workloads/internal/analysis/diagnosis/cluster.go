@@ -89,7 +89,8 @@ func (p *phaseEvidence) join(alike []candidate, brokers int) candidate {
 	case joined.Cause == results.CauseProxy:
 	// Its place is the proxy, whichever brokers have shown it.
 	case brokers > 1 && joined.Where != results.Unattributed:
-		joined.Evidence = i18n.Sprintf("the brokers fared alike, and these measurements are those of %s", joined.Where).And(joined.Evidence)
+		source := i18n.Sprintf("the brokers fared alike, and these measurements are those of %s", joined.Where)
+		joined.Evidence = source.And(joined.Evidence)
 		joined.Where = results.WholeCluster
 		joined.Part = ""
 		if joined.Symptom == results.SymptomFailingSends {
