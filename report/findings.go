@@ -64,8 +64,11 @@ func briefFinding(l locale.Language, f results.Finding, width int) string {
 		results.SymptomSlowDelivery:  l.Sprintf("deliveries were slow"),
 		results.SymptomEarlyDelivery: l.Sprintf("messages arrived early"),
 	}[f.Symptom]
-	if f.Cause == results.CauseFallsBehind || f.Cause == results.CauseConsumerThreads {
+	switch f.Cause {
+	case results.CauseFallsBehind, results.CauseConsumerThreads:
 		symptom = l.Sprintf("the group did not keep up")
+	case results.CauseEvent: // the symptom may be that of another broker
+		symptom = l.Sprintf("after its interruption, %s", symptom)
 	}
 
 	switch {
