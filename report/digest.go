@@ -162,7 +162,7 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 
 	latency := func(o *results.Operation, name string) doc.Cell {
 		switch {
-		case o == nil:
+		case o == nil || o.IsOneWay():
 			return doc.NoValue
 		case o.Latency.AmongFailures(name) && o.Name == results.OpSend:
 			return doc.Plain(l.Sprintf("errors"))
@@ -281,7 +281,8 @@ func seriesThresholds(l locale.Language, recs []*results.Record, result results.
 	for _, t := range present.SumThresholds(recs) {
 		switch {
 		case t.Failures > 0:
-			table.AddThreshold(l, t.Threshold, true, l.Sprintf("in %d of %d {run|runs}", t.Failures, len(recs)))
+			where := l.Sprintf("in %d of %d {run|runs}", t.Failures, len(recs))
+			table.AddThreshold(l, t.Threshold, true, l.Sprintf("%s (%s)", where, l.Message(t.Actual)))
 		case result.IsRepeatable() && t.Passed:
 		case !t.Passed:
 			isValid := t.Result() == results.ResultInconclusive

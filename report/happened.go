@@ -115,7 +115,7 @@ func describeInjection(l locale.Language, run *results.Run, f *results.Fault) ha
 		h.isBad = true
 	case event.Result.Code == "fault.leftDown":
 		h.text = l.Sprintf("%s, which lasted until the end", h.text)
-	case stop != "" && (f.ForMillis > 0 || f.Action == "restart" || f.Action == "corrupt"):
+	case stop != "" && returnMillis(run, f) > f.AtMillis:
 		h.text = l.Sprintf("%s; the downtime was %s", h.text, doc.Millis(returnMillis(run, f)-f.AtMillis))
 	case f.ForMillis > 0:
 		h.text = l.Text(i18n.Coded("fault.lasted", "%s for %s", h.text, doc.Millis(f.ForMillis).Text))

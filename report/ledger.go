@@ -120,7 +120,7 @@ func ledgerRows(l locale.Language) []ledgerRow {
 		{l.Sprintf("Retried"), "retried", false, false, l.Sprintf("delivered again after the consumer failed them")},
 		{l.Sprintf("Replayed"), "replayed", false, false, l.Sprintf("delivered again after the group was rewound")},
 		{l.Sprintf("Redelivered"), "redelivered", false, false,
-			l.Sprintf("delivered again: uncommitted during a rebalance or failover")},
+			l.Sprintf("delivered again after a rebalance or a fault")},
 		{l.Sprintf("Copies"), "copies", false, false, l.Sprintf("received again because the client had sent them again")},
 		{l.Sprintf("Dead letters"), "dead", false, false, l.Sprintf("moved to the dead letter queue after their last retry")},
 		{l.Sprintf("Rolled back"), "rolledBack", false, false,

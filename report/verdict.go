@@ -35,6 +35,10 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 		if run.Count("", results.KindOutOfOrder) == results.Counted(0) {
 			verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("The messages of each key arrived in order."))
 		}
+		if excused := run.Ledger.Redelivered + run.Ledger.Copies; excused > 0 && run.Ledger.Duplicated == 0 {
+			verdict.Sentence = l.Paragraph(verdict.Sentence,
+				l.Sprintf("%s {delivery was a repeat|deliveries were repeats} that the checks allow.", locale.Count(excused)))
+		}
 		if run.Verdict.SendsOnly {
 			verdict.Sentence = l.Paragraph(present.SendsOnly(l), verdict.Sentence)
 		}

@@ -217,7 +217,7 @@ func formatMillis(l locale.Language, millis int64) string {
 func formatPlanTime(l locale.Language, seconds float64) string {
 	switch {
 	case seconds < 0:
-		return l.Sprintf("never, because messages arrive faster")
+		return l.Sprintf("never, because messages arrive faster than the tested consumers take them")
 	case seconds < 60:
 		return locale.Micros(seconds * 1e6)
 	case seconds >= 48*3600 && seconds < math.MaxInt32:

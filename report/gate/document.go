@@ -187,6 +187,9 @@ func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
 		if th.Runs > 1 {
 			measured = g.l.Sprintf("passed in %s of %s {run|runs}", formatCount(th.Passes), formatCount(th.Runs))
 		}
+		if th.Runs > 1 && !th.Passed {
+			measured = g.l.Sprintf("%s (%s)", measured, g.l.Message(th.Actual))
+		}
 		t.AddThreshold(g.l, th.Threshold, th.Result() != results.ResultInvalid, measured)
 		counts[th.Result()]++
 	}
@@ -466,7 +469,7 @@ func (g *Gate) Summary() string {
 
 	text := strings.TrimSuffix(strings.TrimSuffix(problems[0], "."), "。")
 	if more := len(problems) - 1; more > 0 {
-		return g.l.Sprintf("%s, and %d more", text, more)
+		return g.l.Sprintf("%s (and %d more {problem|problems})", text, more)
 	}
 	return text
 }

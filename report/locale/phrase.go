@@ -66,6 +66,12 @@ func subjectPhrase(l Language, m results.Metric) string {
 		"send.errorRate": l.Sprintf("send error rate"), "send.count": l.Sprintf("acknowledged sends"),
 		"receive.count": l.Sprintf("received messages"), "flow.count": l.Sprintf("completed flows"),
 		"." + results.MetricConsumeRate: l.Lower(l.Sprintf("Consumption rate")),
+		"send.byteRate":                 l.Sprintf("send throughput"),
+		"receive.byteRate":              l.Sprintf("receive throughput"),
+		"processed.errorRate":           l.Sprintf("share not processed"),
+		"processed.rate":                l.Sprintf("processing rate"),
+		"flow.errorRate":                l.Sprintf("share of incomplete flows"),
+		"flow.rate":                     l.Sprintf("rate of completed flows"),
 		".drainRate":                    l.Lower(l.Sprintf("Drain rate")),
 		".nodes.peakAnonBytes":          l.Sprintf("peak memory of the nodes"),
 	}

@@ -70,12 +70,15 @@ func DescribeFailure(l Language, t results.Threshold) string {
 		return l.Sprintf("At the end of the run, %s did not serve.", l.Message(brokers.Args[1]))
 	}
 	if strings.HasSuffix(t.Expression, " bounded") {
-		return l.Sprintf("The consumers did not keep up. Their lag changed by %s.", l.Message(t.Actual))
+		return l.Sprintf("The consumers did not keep up: `%s` measured %s.", Clean(t.Expression), l.Message(t.Actual))
 	}
 
 	measured := describeMeasured(l, c.metric, t.Actual)
 	if c.metric == "" || measured == "" {
 		return l.Sprintf("The check `%s` failed: %s.", ThresholdName(l, t), l.Message(t.Actual))
+	}
+	if strings.Contains(c.limit, " per ") {
+		measured = l.Sprintf("In the worst window, %s", l.Lower(measured))
 	}
 	return l.Paragraph(measured, describeLimit(l, c))
 }
@@ -163,6 +166,8 @@ func DescribeCount(l Language, metric, n string) string {
 		return l.Sprintf("%s {message|messages} became visible in spite of a rollback.", n)
 	case results.KindDisappeared:
 		return l.Sprintf("%s consumed {message was|messages were} no longer stored after the run.", n)
+	case "retried":
+		return l.Sprintf("Consumers received %s {retry|retries}.", n)
 	case results.CountNoResult:
 		return l.Sprintf("%s {request|requests} got no result.", n)
 	}

@@ -24,7 +24,7 @@ func TestFailureIsAPlainSentence(t *testing.T) {
 		{
 			"send.p99 <= 50ms per 10s",
 			i18n.Coded("actual.window", "%s in the %s until %s", i18n.Plain("80 ms"), 10*time.Second, 30*time.Second),
-			"The p99 send latency was 80 ms. The limit is 50 ms in every window of 10 s.",
+			"In the worst window, the p99 send latency was 80 ms. The limit is 50 ms in every window of 10 s.",
 		},
 		{
 			"send.p99 <= 50ms",

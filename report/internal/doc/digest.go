@@ -85,7 +85,8 @@ func (d *Digest) Checks(t *Table) {
 	listed := Table{TextColumns: 3, HiddenHead: true, Head: t.Head}
 	var unproven []string
 	passed := 0
-	for _, row := range t.Rows {
+	others := slices.DeleteFunc(slices.Clone(t.Rows), func(r Row) bool { return r.Bad })
+	for _, row := range append(t.BadRows(), others...) {
 		hasPassed := row.check.State() == results.Proven
 		switch {
 		case hasPassed && (isRoutine(row.check) || len(listed.Rows) >= MaxDigestRows):
@@ -102,6 +103,7 @@ func (d *Digest) Checks(t *Table) {
 		w.Table(listed)
 		if len(unproven) > 0 {
 			w.hangingIndent("  ?", l.Sprintf("the default checks: %s", l.List(unproven)), 5)
+			w.Paragraph(l.Sprintf("Only a valid and complete run proves a check."), "  ")
 		}
 		if passed == len(t.Rows) && passed > 0 {
 			w.hangingIndent("  ✓", l.Sprintf("%d passed", passed), 5)

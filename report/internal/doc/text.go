@@ -83,7 +83,7 @@ func (w *TextWriter) hangingIndent(head, text string, column int) {
 
 	room := max(10, w.Options.Columns()-column)
 	head = tty.Pad(head, column)
-	for _, l := range tty.Wrap(text, room) {
+	for _, l := range tty.Wrap(breakLongWords(text, room), room) {
 		w.Line(head + l)
 		head = strings.Repeat(" ", column)
 	}
@@ -307,6 +307,19 @@ func wrapCell(cell string, n int, prose bool) []string {
 	all = tty.Wrap(strings.Join(all, " "), n)
 	all[len(all)-1] = unbindArrows.Replace(all[len(all)-1])
 	return all
+}
+
+// breakLongWords breaks the words that tty.Wrap would cut, such as a path. Coloured text stays as it is.
+func breakLongWords(text string, n int) string {
+	if strings.ContainsRune(text, '\x1b') {
+		return text
+	}
+
+	var words []string
+	for word := range strings.FieldsSeq(text) {
+		words = append(words, breakWord(word, n)...)
+	}
+	return strings.Join(words, " ")
 }
 
 // breakWord splits a word that is longer than n columns after punctuation, or else at the end of the line.

@@ -74,6 +74,8 @@ func adviseOnPrivateCluster(cause results.Cause) i18n.Message {
 	switch cause {
 	case results.CauseSendThreads, results.CausePullThreads:
 		return adviseOnAnyTarget(cause)
+	case results.CauseBrokerCPU:
+		return i18n.Sprintf("lower the rate, or give the generator a machine of its own")
 	case results.CauseSetting, results.CausePermission:
 		return i18n.Sprintf("change that setting in the profile, and run again")
 	case results.CauseReplication, results.CauseDispatch, results.CauseTimers, results.CauseProxy:
@@ -88,8 +90,6 @@ func adviseOnThisMachine(cause results.Cause) i18n.Message {
 	switch cause {
 	case results.CauseNetworkDelay, results.CausePacketLoss, results.CauseBandwidth:
 		return i18n.Sprintf("its address is on this machine, so look for a tunnel, a relay or a traffic limit in front of it")
-	case results.CauseBrokerCPU:
-		return i18n.Sprintf("lower the rate, or give the generator a machine of its own")
 	}
 	return i18n.None
 }

@@ -15,6 +15,9 @@ const (
 	busyShare = 0.85
 	// limitReached is the share of a calibrated limit that counts as reaching it, since calibrations vary by a few percent.
 	limitReached = 0.90
+	// minLateShare is the share of the send latency from which the generator's lateness explains anything.
+	// Below it, a punctual generator would have measured much the same.
+	minLateShare = 0.25
 )
 
 // generatorFindings returns the ways in which rmqbench or its machine was measured in place of the target.
@@ -36,12 +39,13 @@ func (p *phaseEvidence) adviseMoreCPU() i18n.Message {
 
 func (p *phaseEvidence) latenessFindings() []candidate {
 	lateness := p.pacerLateness()
-	if lateness < minDelay {
+	if lateness < max(minDelay, minLateShare*p.sends.Latency.Mean) {
 		return nil
 	}
 
 	return []candidate{p.blameGenerator(lateness, i18n.Sprintf("rmqbench could not keep its schedule"),
-		i18n.Sprintf("messages left %s late on average, of %s in all", i18n.Micros(lateness), i18n.Micros(p.sends.Latency.Mean)),
+		i18n.Sprintf("messages left %s late on average, and the mean send latency was %s",
+			i18n.Micros(lateness), i18n.Micros(p.sends.Latency.Mean)),
 		p.adviseMoreCPU())}
 }
 

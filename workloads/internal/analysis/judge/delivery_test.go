@@ -144,7 +144,7 @@ func TestLoss(t *testing.T) {
 			},
 			want: inconclusive,
 			says: lines{
-				notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout",
+				notConsumed + "make sure that all brokers can be read", "read back after the load: timeout",
 				"unknown corrupt == 0", "unknown disappeared == 0",
 			},
 		}, {
@@ -152,7 +152,7 @@ func TestLoss(t *testing.T) {
 			happens: func(w *world) { w.ReadBackErr = i18n.Plain("timeout") },
 			want:    inconclusive,
 			says: lines{
-				"unknown disappeared == 0…make sure that all brokers can be read", "missing messages failed: timeout",
+				"unknown disappeared == 0…make sure that all brokers can be read", "read back after the load: timeout",
 				"proven lost == 0", "proven corrupt == 0",
 			},
 		}, {
@@ -166,7 +166,7 @@ func TestLoss(t *testing.T) {
 			},
 			want: inconclusive,
 			says: lines{
-				notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout", "proven audit.lost == 0",
+				notConsumed + "make sure that all brokers can be read", "read back after the load: timeout", "proven audit.lost == 0",
 				"proven duplicated == 0", "unknown disappeared == 0",
 			},
 		}, {

@@ -176,6 +176,13 @@ func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
 			actual := i18n.Coded("actual.opaqueFilter", "not known: only the broker can evaluate an SQL filter")
 			return unknownEvaluation(threshold, actual, i18n.None)
 		}
+	case results.KindDuplicated:
+		redelivered, _ := ledger.Value(threshold.Group, "redelivered")
+		copies, _ := ledger.Value(threshold.Group, "copies")
+		if excused := redelivered + copies; excused > 0 {
+			result.Actual = i18n.Coded("actual.withoutRepeats",
+				"%s, not counting the repeats after a rebalance, a fault or a resend (%s)", result.Actual, i18n.Count(excused))
+		}
 	case results.KindOffsetMismatch:
 		// This check is a sample by design, so the threshold stays proven, and only the size of the sample is added.
 		if ledger.OffsetsCompared < ledger.Received {
