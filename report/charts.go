@@ -554,7 +554,7 @@ func writeTrends(w *doc.TextWriter, g runReport) {
 
 	if g.Run.Ledger.ConsumesOnly {
 		draw(g.Lang.Sprintf("rate received"), chart.YValues(g.opSeries("", 0, results.OpReceive, countSucceeded).Points), locale.Rate)
-	} else {
+	} else if !g.Run.Workload.ObservesOnly {
 		draw(g.Lang.Sprintf("rate planned"), chart.YValues(g.RateCurve(timeline.Column.Planned)), locale.Rate)
 		draw(g.Lang.Sprintf("rate achieved"), chart.YValues(g.RateCurve(timeline.Column.Achieved)), locale.Rate)
 	}

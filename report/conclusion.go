@@ -74,10 +74,17 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	add(closedLoop != nil, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)
 	add(delayed && !immediate, latenessConclusion)
-	add(closedLoop == nil && !run.Ledger.ConsumesOnly, latencyConclusion)
+	add(closedLoop == nil && !run.Ledger.ConsumesOnly && !run.Workload.ObservesOnly, latencyConclusion)
 	add(delayed && immediate, latenessConclusion)
 	add(run.Ledger.ConsumesOnly, consumptionConclusion)
+	add(run.Workload.ObservesOnly && watched == nil, unobservedConclusion)
 	return all
+}
+
+// unobservedConclusion is for an observation that has ended before the offsets showed a rate.
+func unobservedConclusion(l locale.Language, _ *results.Run) Conclusion {
+	rate := Headline{Label: l.Sprintf("Consumption rate"), Value: l.Sprintf("not measured")}
+	return Conclusion{Question: QuestionKeepingUp, Headlines: []Headline{rate}}
 }
 
 // outageConclusion begins with the clients that had the worst outage.
@@ -192,6 +199,10 @@ func rewindConclusion(l locale.Language, run *results.Run) Conclusion {
 // largestBacklog returns the phase that began with the largest backlog, or nil. A backlog counts if it is at least
 // half of what the previous phase sent. stopped reports that consumers received next to nothing in that phase.
 func largestBacklog(run *results.Run) (largest *results.Phase, stopped bool) {
+	if run.Workload.ObservesOnly { // without sends to compare with, any backlog would count
+		return nil, false
+	}
+
 	var sent, received int64 // in the previous phase
 	for i, p := range run.Phases {
 		if c := p.CatchUp; c != nil && 2*c.Backlog >= sent && (largest == nil || c.Backlog > largest.CatchUp.Backlog) {

@@ -227,6 +227,10 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 			value, ledgerCell(l, rec, "", "lost"))
 	}
 
+	if worst.Run.Workload.ObservesOnly {
+		runs.DeleteColumns(3, 4) // Lost
+	}
+
 	verdict := seriesVerdict(l, recs, planned)
 	conditions := present.Conditions(l, present.RunsOf(recs)...)
 	digest := newDigest(&worst.Run, verdict, conditions, o)

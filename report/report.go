@@ -166,6 +166,11 @@ func newDocument(g runReport) *doc.Document {
 		fleetSection(l, run), limitsSection(l, run), environmentSection(l, run), reproduceSection(l, run), problemsSection(l,
 			g.Problems))
 
+	if run.Workload.ObservesOnly {
+		isOfClients := func(s doc.Section) bool { return slices.Contains([]string{"phases", "ledger", "generator"}, s.ID) }
+		document.Sections = slices.DeleteFunc(document.Sections, isOfClients)
+	}
+
 	for _, id := range slices.Backward(lead.sections) {
 		if i := slices.IndexFunc(document.Sections, func(s doc.Section) bool { return s.ID == id }); i > 0 {
 			document.Sections = slices.Concat(document.Sections[i:i+1], document.Sections[:i], document.Sections[i+1:])

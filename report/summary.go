@@ -53,6 +53,9 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 	}
 
 	var load string
+	if run.Workload.ObservesOnly {
+		load = l.Sprintf("observed without sending")
+	}
 	if phase, send := present.BusiestPhase(run); send != nil && run.Ledger.Sent > 0 {
 		load = l.Sprintf("%s {message|messages}, %s in the busiest phase", formatTally(run, run.Ledger.Sent),
 			locale.Rate(present.OfferedRate(phase, send)))
@@ -70,6 +73,10 @@ func digestFacts(l locale.Language, run *results.Run) []doc.Fact {
 	system := present.WithProxies(l, present.System(run), run)
 	if run.Profile.ClientOnly {
 		system = l.Sprintf("%s, client-only", system)
+	}
+
+	if run.Workload.ObservesOnly {
+		return []doc.Fact{{l.Sprintf("Cluster"), system}, {"", l.Sprintf("observed without sending")}}
 	}
 
 	facts := []doc.Fact{{l.Sprintf("Cluster"), system}, {l.Sprintf("Driver"), locale.Clean(run.DriverLabel())}}

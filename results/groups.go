@@ -100,6 +100,9 @@ func (o *OffsetReads) Resolution() time.Duration { return fromMillis(o.CommitMil
 
 // WatchPoint is the state of a watched group at the end of an interval. Its lag is in Point.Lag.
 type WatchPoint struct {
+	// Inflow is the rate at which messages arrived in the time of Rate, or absent.
+	Inflow *float64 `json:"inflow,omitempty"`
+
 	Members int `json:"members"` // -1: unknown
 	// Consumed counts the messages that the group had consumed by AsOfMillis, from an arbitrary origin. That time is earlier than
 	// the end of the interval, because consumption shows only when the group commits.
@@ -196,6 +199,9 @@ func (r *Run) GroupsIn(metric, phase, group string) iter.Seq2[*Phase, *GroupProg
 }
 
 func (p *Phase) offersLoad() bool {
+	if p.Observed {
+		return p.Length() > 0 // a signal skips the later phases
+	}
 	return slices.ContainsFunc(p.Operations, func(o Operation) bool { return o.Name == OpSend && o.Planned+o.Count > 0 })
 }
 

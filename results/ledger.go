@@ -469,6 +469,8 @@ func (r *Run) LacksReadBack(group, metric string) bool {
 func (r *Run) canCount(metric string) bool {
 	l := &r.Ledger
 	switch {
+	case r.Workload.ObservesOnly:
+		return false
 	case l.ConsumesOnly && metric == KindCorrupt:
 		return l.Identified+l.Corrupt > 0
 	case l.ConsumesOnly:

@@ -52,12 +52,15 @@ type NodeState struct {
 	Version string `json:"version,omitempty"` // empty until it differs from the one in Run.Nodes
 }
 
+// ObservesOnly reports whether the run has no clients, and only watches groups.
+func (s *Snapshot) ObservesOnly() bool { return len(s.Point.Watched) > 0 && len(s.Point.Ops) == 0 }
+
 // LedgerCounts returns the counts of the ledger so far, without the counts that the run does not measure: sent,
 // acked, failed, unknown, received, outstanding (acknowledged and not yet received), and the Anomalies.
 func (s *Snapshot) LedgerCounts() map[string]int64 {
 	l := &s.Ledger
 	all := s.Anomalies()
-	if !l.ConsumesOnly {
+	if !l.ConsumesOnly && !s.ObservesOnly() {
 		all["sent"] = l.Sent
 		all["acked"] = l.Acked
 		all["failed"] = l.Failed

@@ -99,6 +99,8 @@ type Workload struct {
 
 	// TestsApplication means that the run used the topics of an application, which may have had other messages too.
 	TestsApplication bool `json:"testsApplication,omitempty"`
+	// ObservesOnly means that the run had no clients, and only watched groups. Its ledger has no counts.
+	ObservesOnly bool `json:"observesOnly,omitempty"`
 }
 
 // SharesTopics reports whether others may have sent to the topics of the run, so that a foreign message is no violation.
@@ -250,12 +252,14 @@ func (t Threshold) Doubt() i18n.Message {
 
 // Phase is a named part of the run. Times are relative to Run.Started.
 type Phase struct {
-	Name        string      `json:"name"`
-	StartMillis int64       `json:"startMillis"`
-	EndMillis   int64       `json:"endMillis"`
-	Warmup      bool        `json:"warmup"` // excluded from verdicts and comparisons
-	Closed      bool        `json:"closed"` // a closed loop: latency counts from the call, and excludes any earlier wait
-	Operations  []Operation `json:"operations"`
+	Name        string `json:"name"`
+	StartMillis int64  `json:"startMillis"`
+	EndMillis   int64  `json:"endMillis"`
+	Warmup      bool   `json:"warmup"` // excluded from verdicts and comparisons
+	Closed      bool   `json:"closed"` // a closed loop: latency counts from the call, and excludes any earlier wait
+	// Observed means that something else than the run made the load of this phase.
+	Observed   bool        `json:"observed,omitempty"`
+	Operations []Operation `json:"operations"`
 	// Brokers has the operations of each broker, over all groups. Planned is what was sent to the broker, and 0 (not
 	// known) for deliveries. These operations have no ServiceTime and ErrorLatency.
 	Brokers []Operation `json:"brokers,omitempty"`

@@ -37,8 +37,16 @@ func (p *Plan) IsApplicationTopic(topic string) bool {
 	return slices.ContainsFunc(p.Watched, watches) || slices.ContainsFunc(p.Consumers, matches)
 }
 
-// LoadsApplication reports whether the plan sends to a topic of an application. If it does not, its
-// watched groups are neighbors, which only share the brokers with the run.
+// LoadsApplication reports whether the plan sends to a topic of an application.
 func (p *Plan) LoadsApplication() bool {
 	return slices.ContainsFunc(p.Producers, func(g Producer) bool { return p.IsApplicationTopic(g.Topic) })
 }
+
+// ObservesOnly reports whether the plan watches groups, and has no clients of its own. Something else
+// makes the load, and the run writes nothing to the cluster.
+func (p *Plan) ObservesOnly() bool {
+	return len(p.Watched) > 0 && len(p.Producers)+len(p.Consumers) == 0
+}
+
+// WatchesNeighbors reports whether the watched groups only share the brokers with the load under test.
+func (p *Plan) WatchesNeighbors() bool { return !p.LoadsApplication() && !p.ObservesOnly() }

@@ -21,6 +21,10 @@ var curveLevels = []rune(" ▁▂▃▄▅▆▇█")
 // computed from the plan. The rate of a closed loop is not known: it is not drawn, and
 // the last line says so.
 func (p *Plan) Curve(width, height int) i18n.Message {
+	if p.ObservesOnly() {
+		return i18n.None
+	}
+
 	width = min(max(width, 20), 500)
 	height = min(max(height, 2), 100)
 	mean, high := p.columnRates(width)

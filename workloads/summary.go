@@ -38,6 +38,10 @@ func (p *Plan) Summary() i18n.Message {
 	p.writeGroups(&b)
 	p.writeThresholds(&b)
 
+	if p.ObservesOnly() {
+		b.Printf("The workload only observes, for %s or until a signal. It writes nothing to the cluster.\n", p.Duration().String())
+		return b.Message()
+	}
 	if p.ConsumesOnly() {
 		b.Printf("The workload only consumes, for %s at most.\n", p.Duration().String())
 		return b.Message()

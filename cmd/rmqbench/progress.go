@@ -23,6 +23,7 @@ type runPrinter struct {
 	brief    bool             // no live view, and one line per run: the runs are part of a larger command
 	silent   bool             // do not print results
 	drill    bool             // Ctrl-C ends only the load, once that has begun
+	observes bool             // Ctrl-C and SIGTERM end the run normally, once it has begun
 	endpoint *export.Endpoint // nil without --metrics
 
 	view        *liveView         // of the run in progress
@@ -149,9 +150,8 @@ func (p *runPrinter) newView(title string) *liveView {
 		endpoint: p.endpoint,
 		page:     &f.page,
 		loading: func() {
-			if p.drill {
-				s.stop.drilling.Store(true)
-			}
+			s.stop.drilling.Store(p.drill)
+			s.stop.observing.Store(p.observes)
 		},
 	}
 }

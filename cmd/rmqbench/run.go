@@ -135,6 +135,7 @@ func (s *state) run(workload string, f *runFlags) error {
 	defer f.page.close()
 
 	printer := &runPrinter{s: s, flags: f, drill: job.Plan.Drill && f.repeat == 1}
+	printer.observes = job.Plan.ObservesOnly() && f.repeat == 1
 	if f.metrics != "" {
 		if printer.endpoint, err = export.Serve(f.metrics); err != nil {
 			return usagef("--metrics %s: %w; choose another address, or port 0 for a free one", f.metrics, err)
@@ -307,7 +308,7 @@ func describeRunningCluster(profile i18n.Message, j *runner.Job) i18n.Message {
 	if p.ClientOnly() {
 		return i18n.Sprintf("%s, client-only (on its existing topics and groups)", what)
 	}
-	if j.Plan.LoadsApplication() {
+	if j.Plan.LoadsApplication() || j.Plan.ObservesOnly() {
 		return i18n.Sprintf("%s, on the application's topics", what)
 	}
 	return i18n.Sprintf("%s, on new topics and groups named rmqbench-NAME-…", what)

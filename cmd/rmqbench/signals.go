@@ -19,9 +19,10 @@ type interrupts struct {
 	abort       context.Context // canceled by the second Ctrl-C: stop immediately
 	cancel      context.CancelCauseFunc
 	cancelAbort context.CancelFunc
-	loadEnded   context.Context // canceled by a Ctrl-C while drilling, which then does not count as the first signal
+	loadEnded   context.Context // canceled by a signal that endsLoad takes, which then does not count as the first
 	endLoad     context.CancelFunc
 	drilling    atomic.Bool // the load of a drill is running
+	observing   atomic.Bool // a run that only observes has begun
 	released    chan struct{}
 	unlisten    func()
 
@@ -76,9 +77,7 @@ func (i *interrupts) awaitStop(signals <-chan os.Signal) bool {
 	for {
 		select {
 		case sig := <-signals:
-			if sig == os.Interrupt && i.drilling.Load() && i.loadEnded.Err() == nil {
-				i.endLoad()
-				i.acknowledge(i18n.Sprintf("The load ends, and the consumers drain. Ctrl-C again stops the run without a verdict."))
+			if i.endsLoad(sig) {
 				continue
 			}
 			i.cancel(i18n.CodedErrorf("signal", "interrupted by %s", signalName(sig)))
@@ -88,6 +87,25 @@ func (i *interrupts) awaitStop(signals <-chan os.Signal) bool {
 			return false
 		}
 	}
+}
+
+// endsLoad ends a drill's load or an observation if a signal asks for that, and reports whether it does.
+func (i *interrupts) endsLoad(sig os.Signal) bool {
+	endsObservation := i.observing.Load() && (sig == os.Interrupt || sig == syscall.SIGTERM)
+
+	switch {
+	case i.loadEnded.Err() != nil:
+		return endsObservation && sig == syscall.SIGTERM // timeout(1) sends it twice
+	case endsObservation:
+		i.endLoad()
+		i.acknowledge(i18n.Sprintf("The observation ends. Ctrl-C now stops the run without a verdict."))
+	case sig == os.Interrupt && i.drilling.Load():
+		i.endLoad()
+		i.acknowledge(i18n.Sprintf("The load ends, and the consumers drain. Ctrl-C again stops the run without a verdict."))
+	default:
+		return false
+	}
+	return true
 }
 
 // awaitSecondInterrupt waits for a second Ctrl-C, and returns false if done is closed first. Other signals do

@@ -356,6 +356,7 @@ func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
 		func(m results.Metric) bool { return m.Name == busy+".send.p99" },
 		func(m results.Metric) bool { return m.Name == busy+".send.p50" },
 		func(m results.Metric) bool { return m.Name == busy+".send.rate" },
+		func(m results.Metric) bool { return m.Name == results.MetricConsumeRate },
 		func(results.Metric) bool { return true },
 	} {
 		i := slices.IndexFunc(c.metrics, func(m results.Metric) bool { return fits(m) && c.allVariantsHave(m.Name) })

@@ -43,6 +43,10 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 
 // writeMessages writes the counts of each variant or, if there are many variants, their sum.
 func (c *Comparison) writeMessages(w *doc.TextWriter) {
+	hasMessages := func(run *results.Run) bool { return !run.Workload.ObservesOnly }
+	if !slices.ContainsFunc(runsOf(c.allRuns()), hasMessages) {
+		return
+	}
 	if len(c.variants) >= manyVariants {
 		present.WriteMessages(w, "  ", runsOf(c.allRuns())...)
 	} else {

@@ -198,11 +198,14 @@ func (l *View) redraw(lines []string) error {
 // Block returns the lines of the terminal view, none wider than the terminal.
 func (l *View) Block(s results.Snapshot) []string {
 	o := l.screenOptions()
-	lines := []string{
-		l.headLine(s, o), phaseLine(s, o), rateLine(s, o), latencyLine(s, o.Lang),
-		lagLine(s, o.Lang),
+	lines := []string{l.headLine(s, o), phaseLine(s, o)}
+	groups := append([]string{lagLine(s, o.Lang)}, watchLines(s, o.Lang)...)
+	if s.ObservesOnly() {
+		return truncateLines(append(lines, groups...), o)
 	}
-	lines = append(lines, watchLines(s, o.Lang)...)
+
+	lines = append(lines, rateLine(s, o), latencyLine(s, o.Lang))
+	lines = append(lines, groups...)
 	lines = append(lines, errorLine(s, o), ledgerLine(s, o))
 
 	if room := o.Columns() - 2*(labelWidth+3); room >= 20 {
@@ -210,6 +213,10 @@ func (l *View) Block(s results.Snapshot) []string {
 			"   p99 "+tty.Sparkline(lastValues(l.p99s, room/2)))
 	}
 
+	return truncateLines(lines, o)
+}
+
+func truncateLines(lines []string, o tty.Options) []string {
 	for i := range lines {
 		lines[i] = tty.Truncate(lines[i], o.Columns()-1)
 	}
@@ -335,9 +342,9 @@ const maxWatchLines = 4
 func watchLines(s results.Snapshot, l locale.Language) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(s.Point.Watched)) {
 		group := s.Point.Watched[name]
-		rate := l.Term("unknown")
-		if group.Rate != nil {
-			rate = locale.Rate(*group.Rate)
+		rate := rateText(l, group.Rate)
+		if s.ObservesOnly() && group.Inflow != nil { // no other line shows the load
+			rate = l.Sprintf("%s of %s arriving", rate, locale.Rate(*group.Inflow))
 		}
 
 		line := l.Sprintf("%s consumed %s, members %s", locale.Clean(name), rate, lagText(l, int64(group.Members)))
@@ -423,6 +430,10 @@ func formatReceived(s results.Snapshot, l locale.Language) string {
 
 // plainLine is one line for logs; its order never changes.
 func plainLine(s results.Snapshot, l locale.Language) string {
+	if s.ObservesOnly() {
+		return plainObservation(s, l)
+	}
+
 	op := mainOperation(s)
 	planned := locale.None
 	behind := locale.None
@@ -441,6 +452,26 @@ func plainLine(s results.Snapshot, l locale.Language) string {
 		locale.Clock(s.Elapsed), locale.Clean(s.Phase), s.PhaseIndex+1, s.Phases,
 		planned, locale.Rate(achievedRate(s)), locale.Sampled(op.P50), locale.Sampled(op.P99), locale.Sampled(op.P999),
 		locale.Count(s.Total.Errors), behind, locale.Count(s.Ledger.Sent), locale.Count(s.Ledger.Acked), received)
+}
+
+// plainObservation is plainLine for a run without clients.
+func plainObservation(s results.Snapshot, l locale.Language) string {
+	var groups []string
+	for _, name := range slices.Sorted(maps.Keys(s.Point.Watched)) {
+		group := s.Point.Watched[name]
+		groups = append(groups, l.Sprintf("%s in %s consumed %s lag %s members %s", locale.Clean(name),
+			rateText(l, group.Inflow), rateText(l, group.Rate), lagText(l, s.Point.Lag[name]), lagText(l, int64(group.Members))))
+	}
+
+	return fmt.Sprintf("%s %s (%d/%d) %s",
+		locale.Clock(s.Elapsed), locale.Clean(s.Phase), s.PhaseIndex+1, s.Phases, strings.Join(groups, "; "))
+}
+
+func rateText(l locale.Language, rate *float64) string {
+	if rate == nil {
+		return l.Term("unknown")
+	}
+	return locale.Rate(*rate)
 }
 
 // event is one line of the JSON view.

@@ -203,7 +203,9 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	out.emitProgress(m.last)
-	out.emitMessages(m.last)
+	if !m.last.ObservesOnly() {
+		out.emitMessages(m.last)
+	}
 	intervalGauges(&m.last.Point, m.last.HasConsumers(), out.emitGauge)
 
 	for key, n := range m.rejections {

@@ -33,3 +33,29 @@ func TestWatchRights(t *testing.T) {
 		t.Errorf("want a lag of 100 messages: %+v\n%s", groups, allowed.stdout)
 	}
 }
+
+// TestObservationRights checks that a user who may neither publish nor subscribe can observe a group.
+func TestObservationRights(t *testing.T) {
+	t.Parallel()
+
+	c := securedCluster(t, false)
+	n := newTenant(t, "shop", c.NameServer(), c.Brokers()[0].Addr)
+	n.wantComplete(n.command("wire"), 0) // gives the group its offsets
+
+	policy := protocol.PolicyInfo{PolicyType: "Custom"}
+	for _, resource := range []string{"Topic:shop%orders", "Group:shop%all"} {
+		entry := protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"Get"}, Decision: "Allow"}
+		policy.Entries = append(policy.Entries, entry)
+	}
+	n.must(n.broker().CreateACL(t.Context(), &protocol.ACLInfo{Subject: "User:shop", Policies: []protocol.PolicyInfo{policy}}))
+	n.wantRefusal(n.command("wire"), "cannot use topic")
+
+	observing := n.command("wire", "producers={}", "consumers={}", "watch={all: {topic: orders}}",
+		"phases={sale: {duration: 2s}}", "thresholds=[]")
+	observing.run(t, 97) // nothing arrives
+
+	groups := observing.record(t, "one").Run.Phases[0].Groups
+	if len(groups) != 1 || groups[0].MaxLag == nil || groups[0].Trend == nil {
+		t.Errorf("want the lag and the rates: %+v\n%s", groups, observing.stdout)
+	}
+}

@@ -119,6 +119,9 @@ func (s *Search) checkInput() (err error) {
 	switch {
 	case c.Resume && s.dir == "":
 		return i18n.Errorf("--resume continues a search: add its --out")
+	case plan.ObservesOnly():
+		return i18n.Errorf("a capacity search sets the rate itself, and this workload only observes: " +
+			"give a phase a rate, for example `arrivals: 500/s`")
 	case isExternal && c.MaxRate == 0:
 		return i18n.Errorf("an external cluster needs a rate limit: add --max-rate, for example --max-rate 20k/s")
 	case c.MaxTime < MinTime:

@@ -17,7 +17,7 @@ func (d *decoder) readPublish(o *object) *workloads.Publish {
 	publish := &workloads.Publish{Share: 1}
 	switch n := o.value("publish"); {
 	case n == nil:
-	case d.consumesOnly:
+	case d.sendsNothing:
 		o.reject("publish", i18n.Sprintf("`publish` applies to the run's own messages, and the workload only consumes"),
 			i18n.Sprintf("give a phase `arrivals`, or leave it out"))
 	case o.has("match"): // which readMatch reports

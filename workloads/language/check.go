@@ -24,6 +24,7 @@ func (d *decoder) checkPlan(root *node) {
 	d.checkTopicCounts(root)
 	d.checkLoad(root)
 	d.checkGroups(root)
+	d.checkObservation(root)
 
 	for i, t := range d.plan.Thresholds {
 		d.checkThreshold(t, d.thresholdAt[i])
@@ -76,7 +77,7 @@ func (d *decoder) checkLoad(root *node) {
 			}
 		}
 
-		if d.consumesOnly && !p.Warmup {
+		if d.sendsNothing && !p.Warmup && !(p.Drain && d.plan.ObservesOnly()) {
 			measured++ // others send its messages
 		}
 	}

@@ -117,7 +117,7 @@ func (d *decoder) checkMayFail(o *object, key string, c *workloads.Consumer) {
 		o.reject(key,
 			i18n.Sprintf("`broadcast` and `fail` exclude each other: a broadcast message that fails is not delivered again"),
 			i18n.Sprintf("leave one out"))
-	case d.consumesOnly:
+	case d.sendsNothing:
 		o.reject(key, i18n.Sprintf("`fail` applies to the run's own messages, and the workload only consumes"),
 			i18n.Sprintf("leave it out"))
 	case c.Mode == workloads.Pull:
@@ -210,7 +210,7 @@ func (d *decoder) readSlow(o *object) workloads.Slow {
 
 // checkConsumedTopic reports a topic without a producer, unless others than the run send to it.
 func (d *decoder) checkConsumedTopic(o *object, topic string) {
-	isWrittenByOthers := d.consumesOnly || o.has("match")
+	isWrittenByOthers := d.sendsNothing || o.has("match")
 
 	// A producer group whose topic could not be read may be meant for this one.
 	areProducersKnown := !d.incomplete && !d.stepsBroken && len(d.producersOf("")) == 0

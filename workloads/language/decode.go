@@ -56,7 +56,7 @@ type decoder struct {
 	incomplete bool
 
 	// What earlier sections leave for later ones, and for checkPlan.
-	consumesOnly        bool            // see describesOnlyConsumers
+	sendsNothing        bool            // see describesNoSends
 	topicsBroken        bool            // topics could not be read at all
 	stepsBroken         bool            // a `publish` has an error, so that its topic lacks a producer group
 	consumerEntries     []consumerEntry // parallel to plan.Consumers

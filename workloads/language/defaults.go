@@ -26,10 +26,14 @@ func (d *decoder) addDefaultThresholds() {
 	acknowledged := workloads.Threshold{Text: "send.count > 0", Op: results.OpSend, Metric: "count", Cmp: ">"}
 	planned, _, known := d.plannedSamples(acknowledged)
 	measuresReceive := func(c workloads.Consumer) bool { return c.Match == nil } // the others measure only flows
-	if !p.ConsumesOnly() && (planned > 0 || !known) {
+	if len(p.Producers) > 0 && (planned > 0 || !known) {
 		addDefault(p, acknowledged)
 	} else if slices.ContainsFunc(p.Consumers, measuresReceive) {
 		addDefault(p, workloads.Threshold{Text: "receive.count > 0", Op: results.OpReceive, Metric: "count", Cmp: ">"})
+	}
+
+	if p.ObservesOnly() {
+		addDefaultConsumption(p)
 	}
 
 	for _, c := range p.Consumers {
@@ -58,6 +62,15 @@ func (d *decoder) addDefaultThresholds() {
 		if canCount(p, metric) {
 			addDefaultCount(p, metric)
 		}
+	}
+}
+
+// addDefaultConsumption keeps an observation from passing if a watched group has consumed nothing.
+func addDefaultConsumption(p *workloads.Plan) {
+	for _, w := range p.Watched {
+		addDefault(p, workloads.Threshold{
+			Text: w.Name + ".consumeRate > 0/s", Group: w.Name, Metric: results.MetricConsumeRate, Cmp: ">", Unit: "/s",
+		})
 	}
 }
 
@@ -96,6 +109,8 @@ func canCount(p *workloads.Plan, metric string) bool {
 	switch {
 	case metric == results.MetricFailedEvents:
 		return changesGroups(p)
+	case p.ObservesOnly():
+		return metric == results.MetricUnrecovered
 	case p.ConsumesOnly():
 		return metric == results.KindCorrupt || metric == results.MetricUnrecovered
 	case metric == results.KindVisible: // the read-back can find such a message without any consumer

@@ -127,7 +127,7 @@ func (d *decoder) addDrain() {
 	needsDrain := len(d.plan.Consumers)+len(d.plan.Watched)+len(d.plan.Faults()) > 0 ||
 		slices.ContainsFunc(d.plan.Producers, holdsBack)
 	hasDrain := slices.ContainsFunc(d.plan.Phases, func(p workloads.Phase) bool { return p.Drain })
-	if len(d.plan.Phases) == 0 || d.consumesOnly || !needsDrain || hasDrain {
+	if len(d.plan.Phases) == 0 || d.sendsNothing || !needsDrain || hasDrain {
 		return
 	}
 

@@ -26,8 +26,8 @@ func (d *decoder) readProducers(o *object) {
 		return
 	}
 
-	d.consumesOnly = describesOnlyConsumers(o)
-	if !d.consumesOnly {
+	d.sendsNothing = describesNoSends(o)
+	if !d.sendsNothing {
 		d.plan.Producers = []workloads.Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{At: o.at})}
 	}
 }
@@ -337,11 +337,11 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 	return form.word("kind", def, names...), form
 }
 
-// describesOnlyConsumers reports whether a workload has consumer groups, and no phase that sends.
-func describesOnlyConsumers(root *object) bool {
-	consumers := root.fields["consumers"]
+// describesNoSends reports whether a workload has consumer groups or watched groups, and no phase that sends.
+func describesNoSends(root *object) bool {
+	has := func(key string) bool { return root.fields[key] != nil && len(root.fields[key].Entries) > 0 }
 	phases := root.fields["phases"]
-	if consumers == nil || len(consumers.Entries) == 0 || phases == nil || len(phases.Entries) == 0 {
+	if !has("phases") || (!has("consumers") && !has("watch")) {
 		return false
 	}
 	return !slices.ContainsFunc(phases.Entries, func(e entry) bool {

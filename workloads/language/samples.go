@@ -52,6 +52,8 @@ func explainMissing(p *workloads.Plan, t workloads.Threshold) (message, hint i18
 	switch {
 	case isOfProgress(t):
 		return explainMissingProgress(p, t)
+	case p.ObservesOnly():
+		return explainNeedsClients(t)
 	case p.ConsumesOnly():
 		return explainNeedsProducers(t)
 	case concerns(results.KindGap):
@@ -209,7 +211,7 @@ func (d *decoder) explainNoSamples(t workloads.Threshold) (message, hint i18n.Me
 // plannedSamples returns the number of messages that a threshold covers, and the time over which they are sent.
 // known is false if the number depends on a closed loop.
 func (d *decoder) plannedSamples(t workloads.Threshold) (planned float64, length time.Duration, known bool) {
-	known = !d.consumesOnly
+	known = !d.sendsNothing
 	isOfDrain := slices.ContainsFunc(d.plan.Phases, func(p workloads.Phase) bool { return p.Name == t.Phase && p.Drain })
 	isConsumerRate := (t.Metric == "rate" || t.Metric == "byteRate") && results.IsOfConsumers(t.Op)
 	if isConsumerRate && !isOfDrain {

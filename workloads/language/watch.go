@@ -3,8 +3,10 @@ package language
 import (
 	"regexp"
 	"slices"
+	"strings"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/results"
 	"rmqbench/workloads"
 )
 
@@ -33,4 +35,23 @@ func (d *decoder) watchedNames() (names []string) {
 		names = append(names, w.Name)
 	}
 	return names
+}
+
+// checkObservation reports what a plan that only observes cannot have. Outages are those of the run's
+// own clients, and the probes of a fault would write to the cluster.
+func (d *decoder) checkObservation(root *node) {
+	if p := d.plan; p.ObservesOnly() && (p.Drill || len(p.Faults()) > 0) {
+		d.Report(spanOf(root, "watch", p.Watched[0].Name), "watch",
+			i18n.Sprintf("faults and `drill` need producers, and the workload only observes"),
+			i18n.Sprintf("leave them out, because the run reports the brokers' events anyway, or give a phase `arrivals`"))
+	}
+}
+
+// explainNeedsClients returns an error message if t is about the clients that an observation lacks.
+func explainNeedsClients(t workloads.Threshold) (message, hint i18n.Message) {
+	if t.Metric == results.MetricUnrecovered || strings.HasPrefix(t.Metric, "replication.") {
+		return i18n.None, i18n.None
+	}
+	return i18n.Sprintf("%s needs the run's own messages, and the workload only observes", quote(t.Text)),
+		i18n.Sprintf("give a phase `arrivals`, or use `lag bounded`, `lag.max`, `consumeRate` or `members.min`")
 }

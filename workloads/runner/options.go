@@ -89,7 +89,7 @@ type Console struct {
 
 // Interrupts are the ways to end a run other than canceling its context, which ends the load and cleans up.
 type Interrupts interface {
-	// LoadEnded is closed to end the load of a drill. The run then drains, and is complete.
+	// LoadEnded is closed to end the load of a drill, or an observation. The run then drains, and is complete.
 	LoadEnded() <-chan struct{}
 	// AbortContext is canceled to stop the target at once.
 	AbortContext() context.Context

@@ -39,7 +39,7 @@ func (j *Job) policy() resources.Policy {
 }
 
 // MissingSafeguards says which safeguards cannot work on the job's target.
-func (j *Job) MissingSafeguards() []Message { return session.MissingSafeguards(j.Profile) }
+func (j *Job) MissingSafeguards() []Message { return session.MissingSafeguards(j.Plan, j.Profile) }
 
 // checkResources refuses a job that would harm the other users of its resources. What only gRPC would
 // make harmful is left to the engine, which repeats the check once the endpoint has responded.

@@ -57,6 +57,8 @@ func describeMachine(l locale.Language, run *results.Run) string {
 	}
 
 	switch {
+	case run.Workload.ObservesOnly: // this machine has made no load
+		return ""
 	case len(run.Generators) > 1:
 		return l.Sprintf("the load came from %d {generator|generators}, directed from a machine with %s", len(run.Generators), cores)
 	case run.Profile.IsExternal():
@@ -66,6 +68,10 @@ func describeMachine(l locale.Language, run *results.Run) string {
 }
 
 func describeClient(l locale.Language, run *results.Run) string {
+	if run.Workload.ObservesOnly {
+		return ""
+	}
+
 	driver := locale.Clean(run.DriverLabel())
 	if run.Profile.ClientOnly {
 		driver = l.Sprintf("%s, client-only", driver)

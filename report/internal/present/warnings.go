@@ -113,7 +113,7 @@ const (
 )
 
 func warningsOf(l locale.Language, run *results.Run) (all []warning) {
-	if len(run.Phases) == 0 { // there is no result that could mislead
+	if len(run.Phases) == 0 || run.Workload.ObservesOnly { // there is no latency that could mislead
 		return nil
 	}
 

@@ -191,7 +191,7 @@ func (co *coordinator) watchTarget(ctx context.Context) {
 	if co.backlogs != nil {
 		watching.Go(func() { co.backlogs.WatchBacklogs(co.clock.Context()) })
 	}
-	if co.admin.routes != nil && len(co.plan.Producers) > 0 {
+	if co.admin.routes != nil && !co.plan.ConsumesOnly() {
 		watching.Go(func() { co.newRouteWatcher().Run(co.clock.Context()) })
 	}
 }

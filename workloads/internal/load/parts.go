@@ -52,7 +52,8 @@ func newCoordinator(cfg Config, l *layout.Layout, generators collect.Fleet) *coo
 	co.provisioner = provision.New(admin.provisioner, co.protocol, l, cfg.Log)
 	co.events = collect.NewEventLog(clk, co.live, co.collector.RecordEvent)
 	if cfg.NodeStates != nil {
-		co.nodeStates = observe.NewNodeWatcher(cfg.NodeStates, cfg.Plan.Drill, clk, co.collector, co.events, co.live)
+		pollsOften := cfg.Plan.Drill || cfg.Plan.ObservesOnly() // no send of an observation would notice a restart
+		co.nodeStates = observe.NewNodeWatcher(cfg.NodeStates, pollsOften, clk, co.collector, co.events, co.live)
 	}
 	co.samplers.Attach(co.groups, co.nodeStates)
 
@@ -194,9 +195,16 @@ func (co *coordinator) newSteering() *drive.Steering {
 	return &drive.Steering{Plan: co.plan, Clock: co.clock, Generators: co.generators, Collector: co.collector, End: co.end}
 }
 
-// newRouteWatcher returns a watcher of the first producer's topic.
+// newRouteWatcher returns a watcher of the topic of the first producer, or else of the first watched group.
 func (co *coordinator) newRouteWatcher() *observe.RouteWatcher {
-	topic := co.layout.Topics[co.plan.Producers[0].Topic].Names[0]
+	var name string
+	if co.plan.ObservesOnly() {
+		name = co.plan.Watched[0].Topic
+	} else {
+		name = co.plan.Producers[0].Topic
+	}
+
+	topic := co.layout.Topics[name].Names[0]
 	return observe.NewRouteWatcher(
 		co.admin.routes, topic, co.cfg.Nodes, co.clock, co.log, co.collector, co.events, co.live, &co.route)
 }

@@ -130,7 +130,8 @@ func Workload(p *workloads.Plan, set setting.List) results.Workload {
 		Text:        p.Text,
 		Drill:       p.Drill,
 
-		TestsApplication: p.LoadsApplication(),
+		TestsApplication: p.LoadsApplication() || p.ObservesOnly(),
+		ObservesOnly:     p.ObservesOnly(),
 	}
 }
 
@@ -139,7 +140,12 @@ func Workload(p *workloads.Plan, set setting.List) results.Workload {
 func Planned(plan *workloads.Plan) (all []results.Phase) {
 	for i := range plan.Phases {
 		p := &plan.Phases[i]
-		all = append(all, results.Phase{Name: p.Name, Warmup: p.Warmup, Closed: layout.HasClosedLoop(p, "")})
+		all = append(all, results.Phase{
+			Name:     p.Name,
+			Warmup:   p.Warmup,
+			Closed:   layout.HasClosedLoop(p, ""),
+			Observed: plan.ObservesOnly() && !p.Drain,
+		})
 	}
 	return all
 }

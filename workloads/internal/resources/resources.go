@@ -203,6 +203,10 @@ func (p Policy) listTopics(plan *workloads.Plan) (all Set) {
 		all = append(all, p.created(Topic, probeTopic, Send).withPurpose(FaultProbes))
 	}
 
+	if plan.ObservesOnly() { // it has no client that could send traces
+		return all
+	}
+
 	// The client library uses these names as they are, so only a private target makes them the run's.
 	for _, name := range p.SideEffects.TraceTopics {
 		all = append(all, Resource{Kind: Topic, Name: name, Purpose: Traces, Own: !p.External, Actions: []Action{Send}})

@@ -59,10 +59,10 @@ func (t clientOnly) loadTarget(cluster profiles.Cluster) load.Target {
 }
 
 // loadedTopics returns the names on the target of the workload's topics that the run sends to or
-// consumes. Of a topic with a count, it returns the first name.
+// consumes, or else observes. Of a topic with a count, it returns the first name.
 func (t clientOnly) loadedTopics() (names []string) {
-	for _, topic := range t.cfg.resources.Where(resources.Resource.IsLoaded) {
-		if topic.Purpose == "" {
+	for _, topic := range t.cfg.resources.OfKind(resources.Topic) {
+		if topic.Purpose == "" && (topic.IsLoaded() || t.cfg.Plan.ObservesOnly()) {
 			names = append(names, topic.Names()[0])
 		}
 	}

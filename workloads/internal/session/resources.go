@@ -37,8 +37,8 @@ func NewPolicy(plan *workloads.Plan, p *profiles.Profile, effects driver.SideEff
 }
 
 // MissingSafeguards says which safeguards cannot work on the target of a profile.
-func MissingSafeguards(p *profiles.Profile) (warnings []i18n.Message) {
-	if p.StartsNodes() {
+func MissingSafeguards(plan *workloads.Plan, p *profiles.Profile) (warnings []i18n.Message) {
+	if p.StartsNodes() || plan.ObservesOnly() {
 		return nil
 	}
 

@@ -20,7 +20,7 @@ const locateInterval = 10 * time.Second
 func (s *Session) Watch(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	s.exits = watchNodes(ctx, s.cluster)
-	for _, warning := range MissingSafeguards(s.cfg.Profile) {
+	for _, warning := range MissingSafeguards(s.cfg.Plan, s.cfg.Profile) {
 		s.cfg.Note(warning)
 	}
 

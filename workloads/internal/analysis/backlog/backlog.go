@@ -17,7 +17,20 @@ func Describe(phase *results.Phase, curves []history.GroupCurve) {
 	for _, curve := range curves {
 		if group := phase.Group(curve.Group); group != nil && curve.Phase == phase.Name {
 			DescribeGroup(group, curve)
+			withdrawCatchUp(phase, group)
 		}
+	}
+}
+
+// withdrawCatchUp corrects a catch-up during which a group kept falling behind. An observation may
+// begin in an overload, whose first waits then pass for the time that the handlers take.
+func withdrawCatchUp(phase *results.Phase, group *results.GroupProgress) {
+	if !phase.Observed || phase.CatchUp == nil || group.CatchUp == nil || !group.Overload.IsLasting() {
+		return
+	}
+	if group.Overload.Open && group.Overload.FromMillis < group.CatchUp.Millis {
+		group.CatchUp.Millis = -1
+		phase.CatchUp.Millis = -1
 	}
 }
 

@@ -63,7 +63,7 @@ func Of(rec *results.Record) (diagnosis results.Diagnosis) {
 	}
 
 	diagnosis.Findings = selectFindings(candidates)
-	if len(run.phases) > 0 {
+	if len(run.phases) > 0 && !run.Workload.ObservesOnly {
 		diagnosis.Limitation = run.describeLimitation()
 	}
 	return diagnosis

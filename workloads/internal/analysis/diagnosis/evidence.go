@@ -13,7 +13,7 @@ import (
 // runEvidence is a run with the sums of its timeline. Its size does not grow with the length of the run.
 type runEvidence struct {
 	*results.Run
-	phases []*phaseEvidence // after the warm-up, and with sends
+	phases []*phaseEvidence // after the warm-up, and with load
 
 	// fastestStore is the lowest time from an intended time to a store timestamp, by broker. Some message meets an idle
 	// broker, so this is the one-way delay plus the offset of the broker's clock, like the minimum filter of NTP.
@@ -122,18 +122,13 @@ func readEvidence(rec *results.Record) *runEvidence {
 	r.markHandicappedGroups()
 
 	for phase, o := range r.Operations {
-		if o.Name == results.OpSend && o.Group == "" && !phase.Warmup && phase.Length() > 0 {
-			r.phases = append(r.phases, &phaseEvidence{
-				Phase:      phase,
-				samples:    newSamples(),
-				run:        r,
-				sends:      *o,
-				deliveries: map[deliveryKey]results.DeliveryTimes{},
-				groups:     map[string]results.GroupTopology{},
-				readOnly:   map[string]bool{},
-				hiccups:    distribution{},
-				series:     map[troubleKey]*series{},
-			})
+		if o.Name == results.OpSend && o.Group == "" {
+			r.addPhase(phase, *o)
+		}
+	}
+	for i := range r.Phases {
+		if r.Phases[i].Observed {
+			r.addPhase(&r.Phases[i], results.Operation{})
 		}
 	}
 
@@ -150,7 +145,25 @@ func readEvidence(rec *results.Record) *runEvidence {
 	return r
 }
 
-// findPhase returns nil for the warm-up, and for a phase without sends.
+func (r *runEvidence) addPhase(phase *results.Phase, sends results.Operation) {
+	if phase.Warmup || phase.Length() <= 0 {
+		return
+	}
+
+	r.phases = append(r.phases, &phaseEvidence{
+		Phase:      phase,
+		samples:    newSamples(),
+		run:        r,
+		sends:      sends,
+		deliveries: map[deliveryKey]results.DeliveryTimes{},
+		groups:     map[string]results.GroupTopology{},
+		readOnly:   map[string]bool{},
+		hiccups:    distribution{},
+		series:     map[troubleKey]*series{},
+	})
+}
+
+// findPhase returns nil for the warm-up, and for a phase without load.
 func (r *runEvidence) findPhase(name string) *phaseEvidence {
 	if i := slices.IndexFunc(r.phases, func(p *phaseEvidence) bool { return p.Name == name }); i >= 0 {
 		return r.phases[i]

@@ -22,6 +22,9 @@ const (
 
 // generatorFindings returns the ways in which rmqbench or its machine was measured in place of the target.
 func (p *phaseEvidence) generatorFindings() []candidate {
+	if p.Observed {
+		return nil
+	}
 	return slices.Concat(p.latenessFindings(), p.calibrationFindings(), p.windowFindings())
 }
 

@@ -148,7 +148,7 @@ func (c *Case) findMissingGroup(threshold workloads.Threshold) (result evaluatio
 	isOfLag := threshold.Metric == results.MetricMaxLag || threshold.Metric == results.MetricLagGrowth
 
 	// A group that is to keep up with the run has shown nothing without messages. An idle neighbor has simply not suffered.
-	protectsNeighbor := threshold.AbortOnFail && !c.Plan.LoadsApplication()
+	protectsNeighbor := threshold.AbortOnFail && c.Plan.WatchesNeighbors()
 
 	for phase, group := range c.groupsOf(threshold) {
 		var actual, advice i18n.Message

@@ -28,6 +28,10 @@ const (
 
 // judgeMachines returns the disturbances of the generators' machines: those that invalidate the run, and notes.
 func (r *review) judgeMachines() (invalidating, notes []i18n.Message) {
+	if r.Plan.ObservesOnly() { // it keeps no schedule, and times no message
+		return nil, nil
+	}
+
 	invalidating = r.generatorReasons(func(g *history.GeneratorHealth) []i18n.Message { return r.findDisturbances(g).invalidating })
 	notes = r.generatorReasons(func(g *history.GeneratorHealth) []i18n.Message { return r.findDisturbances(g).notes })
 	return invalidating, notes

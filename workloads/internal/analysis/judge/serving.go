@@ -112,7 +112,7 @@ func (r *review) acceptsSends(broker string) results.State {
 		return results.Refuted
 	case r.servedLast(broker):
 		return results.Proven
-	case hasLeftRoute && r.End.Probe != nil, r.neverRecovered(results.Producers, broker):
+	case hasLeftRoute && (r.End.Probe != nil || r.Plan.ObservesOnly()), r.neverRecovered(results.Producers, broker):
 		return results.Refuted
 	}
 	return results.Unknown
@@ -133,7 +133,7 @@ func (r *review) servedLast(broker string) bool {
 	}
 
 	// Such a run has no sends that could show more.
-	if r.Plan.ConsumesOnly() {
+	if r.Plan.ConsumesOnly() || r.Plan.ObservesOnly() {
 		return true
 	}
 

@@ -34,7 +34,7 @@ func (m *Measurement) Conclude() {
 	r := &review{Case: &m.Case, Evidence: &m.Evidence, judge: m.Judge}
 	run := r.Run
 	run.Verdict = results.Verdict{Status: results.Valid}
-	run.Verdict.SendsOnly = !r.Plan.ReceivesOwnMessages() && (r.CannotRead || run.Ledger.Acked == 0)
+	run.Verdict.SendsOnly = !r.Plan.ObservesOnly() && !r.Plan.ReceivesOwnMessages() && (r.CannotRead || run.Ledger.Acked == 0)
 	run.Ledger.NotReadBack = r.whyNotReadBack()
 
 	// The thresholds depend on all of these: the errors that faults excuse, the brokers that serve, and the disturbances.
@@ -200,6 +200,8 @@ func (r *review) evaluateThreshold(index int, threshold workloads.Threshold) eva
 	switch {
 	case threshold.Default && threshold.Metric == "errorRate":
 		return r.evaluateErrors(threshold)
+	case threshold.Default && threshold.Metric == results.MetricConsumeRate:
+		return r.evaluateConsumption(threshold)
 	case threshold.Metric == results.MetricUnrecovered:
 		return r.evaluateServing(threshold)
 	case threshold.Metric == "dead":
@@ -315,6 +317,21 @@ func (r *review) evaluateErrors(threshold workloads.Threshold) evaluation {
 		return unknownEvaluation(threshold, actual, i18n.Coded("advice.generator", "lower the rate, or give the generator more CPU"))
 	}
 	return newEvaluation(threshold, sends.ErrorRate(), actual)
+}
+
+// evaluateConsumption evaluates the default check of an observation. A group for which nothing has arrived
+// is not at fault, but a run in which that is true of all groups has shown nothing.
+func (r *review) evaluateConsumption(threshold workloads.Threshold) evaluation {
+	result := r.evaluateWhole(threshold)
+	if result.State() != results.Refuted || !r.lacksInflow(threshold, threshold.Group) {
+		return result
+	}
+
+	result = unknownEvaluation(threshold,
+		i18n.Coded("actual.noInflow", "not measured: no message arrived for %s", threshold.Group),
+		i18n.Coded("advice.noInflow", "check the group's `topic`, and that the service that sends to it is running"))
+	result.inapplicable = r.Run.HasConsumed("")
+	return result
 }
 
 // evaluateServing evaluates a threshold on the brokers that do not serve at the end.

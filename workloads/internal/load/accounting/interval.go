@@ -145,7 +145,7 @@ func (a *Aggregator) addOperations(p *results.Point, broker string, t *tallies) 
 func (a *Aggregator) isAlwaysListed(op string) bool {
 	switch op {
 	case results.OpSend:
-		return !a.plan.ConsumesOnly()
+		return len(a.plan.Producers) > 0
 	case results.OpReceive:
 		return a.plan.ReceivesOwnMessages()
 	case results.OpProcessed:

@@ -78,6 +78,8 @@ func (a *Aggregator) addLags(p *results.Point, end time.Duration) {
 
 // describeGroups adds the progress of each group to the results of a phase.
 func (a *Aggregator) describeGroups(phase int, out *results.Phase) {
+	out.Observed = a.plan.ObservesOnly() && !a.timeline.Phases[phase].Drain
+
 	for i, c := range a.plan.Consumers {
 		progress := results.GroupProgress{Name: c.Name}
 		if tracker := a.lags.ofLedger[i]; tracker != nil {

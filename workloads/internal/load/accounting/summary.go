@@ -158,7 +158,7 @@ func (a *Aggregator) phaseResult(phase int, total *recorder.Tally) results.Phase
 
 	// A drain lists only the operations that it has had, and so does a pause of a search.
 	isIdle := p.Drain || (p.Steered && planned == 0)
-	if planned > 0 || (!isIdle && !a.plan.ConsumesOnly()) {
+	if planned > 0 || (!isIdle && len(a.plan.Producers) > 0) {
 		out.Operations = append(out.Operations, a.sendOperations(phase, planned, total)...)
 	}
 	if a.plan.ReceivesOwnMessages() && (!isIdle || total.Received > 0) {

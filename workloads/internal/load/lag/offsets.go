@@ -49,6 +49,7 @@ type OffsetTracker struct {
 	peakLag    int64 // since the last point; -1 without a reading
 	rateFrom   history.Sample
 	rate       *float64
+	inflow     *float64
 	CommitWait time.Duration
 }
 
@@ -271,7 +272,8 @@ func (t *OffsetTracker) TakePoint(now time.Time) (point results.WatchPoint, lag 
 	t.peakLag = -1
 
 	if t.sample.At-t.rateFrom.At >= minRateSpan {
-		_, rate := history.Curve{t.rateFrom, t.sample}.Rates()
+		inflow, rate := history.Curve{t.rateFrom, t.sample}.Rates()
+		t.inflow = &inflow
 		t.rate = &rate
 		t.rateFrom = t.sample
 	}
@@ -286,6 +288,7 @@ func (t *OffsetTracker) TakePoint(now time.Time) (point results.WatchPoint, lag 
 	}
 
 	point.Rate = t.rate
+	point.Inflow = t.inflow
 	point.CommitMillis = t.CommitWait.Milliseconds()
 	if !t.hidesMembers() {
 		point.Members = t.latest.members

@@ -36,7 +36,7 @@ type Timeline struct {
 // that messages in flight do not count as lost.
 func NewTimeline(plan *workloads.Plan) *Timeline {
 	t := &Timeline{Phases: plan.Phases, consumers: plan.Consumers, planned: []time.Duration{0}}
-	if len(plan.Consumers)+len(plan.Watched) > 0 && !plan.ConsumesOnly() && !t.HasDrain() {
+	if len(plan.Consumers)+len(plan.Watched) > 0 && len(plan.Producers) > 0 && !t.HasDrain() {
 		t.Phases = append(slices.Clip(t.Phases), workloads.Phase{Name: "drain", Duration: implicitDrain, Drain: true})
 	}
 

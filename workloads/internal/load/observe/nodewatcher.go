@@ -19,12 +19,12 @@ const (
 
 // NodeWatcher keeps the state of the nodes current, and records when a node goes down and returns.
 type NodeWatcher struct {
-	query     func(context.Context) []results.NodeState
-	isDrill   bool
-	clock     *clock.Run
-	collector *collect.Collector
-	events    *collect.EventLog
-	live      *collect.LiveLog
+	query      func(context.Context) []results.NodeState
+	pollsOften bool
+	clock      *clock.Run
+	collector  *collect.Collector
+	events     *collect.EventLog
+	live       *collect.LiveLog
 
 	lastUp map[string]upState // a node that was down from the start is absent
 	down   map[string]history.Event
@@ -33,19 +33,19 @@ type NodeWatcher struct {
 // NewNodeWatcher returns a watcher that gets the states of the nodes from query.
 func NewNodeWatcher(
 	query func(context.Context) []results.NodeState,
-	isDrill bool,
+	pollsOften bool,
 	clk *clock.Run,
 	collector *collect.Collector,
 	events *collect.EventLog,
 	live *collect.LiveLog,
 ) *NodeWatcher {
 	return &NodeWatcher{
-		query:     query,
-		isDrill:   isDrill,
-		clock:     clk,
-		collector: collector,
-		events:    events,
-		live:      live,
+		query:      query,
+		pollsOften: pollsOften,
+		clock:      clk,
+		collector:  collector,
+		events:     events,
+		live:       live,
 	}
 }
 
@@ -63,7 +63,7 @@ func (w *NodeWatcher) run(ctx context.Context) {
 
 	var lastPoll time.Time
 	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
-		if w.isDrill || len(w.down) > 0 || w.live.IsFaultWatched() || time.Since(lastPoll) >= nodeIdleInterval {
+		if w.pollsOften || len(w.down) > 0 || w.live.IsFaultWatched() || time.Since(lastPoll) >= nodeIdleInterval {
 			w.Poll(ctx)
 			lastPoll = time.Now()
 		}

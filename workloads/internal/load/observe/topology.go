@@ -47,7 +47,7 @@ func (s *Samplers) DiscoverTopology(ctx context.Context, l *layout.Layout) (find
 		own[l.GroupName(c.Name)] = true
 	}
 	for _, t := range l.Plan.Topics {
-		isOfNeighbor := l.Plan.IsApplicationTopic(t.Name) && !l.Plan.LoadsApplication()
+		isOfNeighbor := l.Plan.IsApplicationTopic(t.Name) && l.Plan.WatchesNeighbors()
 		if isOfNeighbor {
 			continue
 		}

@@ -67,6 +67,9 @@ func IsReadFailure(err error) bool {
 // Run tells the ledger which messages are in the topics, and attributes each missing message to the fault or outage that
 // lost it. The error says why the topics could not be read. The end of ctx makes the run incomplete.
 func (c *LossCheck) Run(ctx context.Context, outages []results.Outage) error {
+	if c.Layout.Plan.ObservesOnly() {
+		return nil
+	}
 	c.readOffsetRanges(ctx)
 
 	// A client-only read cannot prove that a delivered message is gone, so only undelivered messages are worth one.
