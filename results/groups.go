@@ -200,7 +200,7 @@ func (r *Run) GroupsIn(metric, phase, group string) iter.Seq2[*Phase, *GroupProg
 
 func (p *Phase) offersLoad() bool {
 	if p.Observed {
-		return p.Length() > 0 // a signal skips the later phases
+		return p.Length() >= time.Second // a phase that a signal skips has only the time in which the run stops
 	}
 	return slices.ContainsFunc(p.Operations, func(o Operation) bool { return o.Name == OpSend && o.Planned+o.Count > 0 })
 }

@@ -24,8 +24,8 @@ func newObservation(t *testing.T, row values, duration string) *trial {
 	tr.writeFile("observe.yaml", object{
 		"topics":     object{plainTopic: nil},
 		"watch":      object{plainGroup: object{"topic": plainTopic}},
-		"phases":     object{"sale": object{"duration": duration}},
-		"thresholds": []string{"lag.max <= 10000", "members.min >= 0"},
+		"phases":     object{"sale": object{"duration": duration}, "tail": object{"duration": "1s"}},
+		"thresholds": []string{"lag.max <= 10000", "consumeRate < 1000/s"},
 	})
 	return tr
 }

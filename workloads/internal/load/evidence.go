@@ -39,6 +39,9 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *analysis.Measurement
 	if co.nodeDeath == nil {
 		consumedAll, unreachable = co.newFinalLagCheck().Run()
 	}
+	if co.plan.ObservesOnly() { // it has no other request that would show a broker that hangs
+		unreachable = co.offsets.WasBlindAtEnd()
+	}
 	endState := co.inspectBrokers(ctx, unreachable || verify.IsReadFailure(readErr))
 
 	m := co.collector.Finish(co.plan, co.cfg.Record, consumedAll)

@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
+	"rmqbench/workloads"
 	"rmqbench/workloads/internal/resources"
 )
 
@@ -34,7 +35,7 @@ func TestWatchStopsWhenTopicSpreadsToOtherCluster(t *testing.T) {
 		topics := resources.Set{{Kind: resources.Topic, Name: "orders", Actions: []resources.Action{resources.Consume}}}
 		profile := &profiles.Profile{Kind: profiles.External, Cluster: "Staging"}
 		s := &Session{
-			cfg:     &Config{Profile: profile, Note: func(i18n.Message) {}, resources: topics},
+			cfg:     &Config{Plan: new(workloads.Plan), Profile: profile, Note: func(i18n.Message) {}, resources: topics},
 			cluster: clusterWithoutExits{},
 			locate:  func(context.Context) (resources.Set, error) { return topics.Locate("Staging", clustersOf) },
 		}

@@ -154,6 +154,9 @@ func (r *review) probeHasUnattributedErrors() bool {
 
 // adviseOnServing returns the one step that would show whether the brokers serve at the end.
 func (r *review) adviseOnServing() i18n.Message {
+	if r.Plan.ObservesOnly() {
+		return adviseReadableOffsets()
+	}
 	if r.judge.hasLastingFault(results.Unattributed) {
 		return adviseShorterFault()
 	}

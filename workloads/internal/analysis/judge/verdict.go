@@ -322,6 +322,11 @@ func (r *review) evaluateErrors(threshold workloads.Threshold) evaluation {
 // evaluateConsumption evaluates the default check of an observation. A group for which nothing has arrived
 // is not at fault, but a run in which that is true of all groups has shown nothing.
 func (r *review) evaluateConsumption(threshold workloads.Threshold) evaluation {
+	// One commit is proof, however much of the run the offsets have not shown.
+	if rate, _ := r.groupValue(threshold); rate > 0 {
+		return newEvaluation(threshold, rate, FormatValue(threshold, rate))
+	}
+
 	result := r.evaluateWhole(threshold)
 	if result.State() != results.Refuted || !r.lacksInflow(threshold, threshold.Group) {
 		return result

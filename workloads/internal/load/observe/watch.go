@@ -381,6 +381,14 @@ func (w *OffsetWatcher) HaveCaughtUp(since time.Time) bool {
 	return w.allWatched(func(_ *observedGroup, t *lag.OffsetTracker) bool { return t.HasCaughtUp(since) })
 }
 
+// WasBlindAtEnd reports whether the last reads of a group have failed. Run must have returned.
+func (w *OffsetWatcher) WasBlindAtEnd() bool {
+	end := w.clock.Start.Add(w.clock.StoppedAt())
+	return slices.ContainsFunc(w.groups, func(g *observedGroup) bool {
+		return end.Sub(g.lastRead) > 2*lag.MaxReadTime(g.interval) // the end itself cuts one read short
+	})
+}
+
 // allWatched reports whether a condition holds for each of the application's groups.
 func (w *OffsetWatcher) allWatched(holds func(*observedGroup, *lag.OffsetTracker) bool) bool {
 	for g, t := range w.watched {
