@@ -150,8 +150,12 @@ func (p *runPrinter) newView(title string) *liveView {
 		endpoint: p.endpoint,
 		page:     &f.page,
 		loading: func() {
-			s.stop.drilling.Store(p.drill)
-			s.stop.observing.Store(p.observes)
+			if p.drill {
+				s.stop.drilling.Store(true)
+			}
+			if p.observes {
+				s.stop.observing.Store(true)
+			}
 		},
 	}
 }
