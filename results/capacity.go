@@ -77,6 +77,11 @@ func (c *Capacity) Verdict() Result {
 	return ResultPass
 }
 
+// IsAboutService reports whether the search has loaded an application's service, and the cluster was not its limit.
+func (c *Capacity) IsAboutService() bool {
+	return c.Tested.Workload.TestsApplication && (c.Result.IsLowerBound() || c.Result.Miss.OfService)
+}
+
 // IsBelowTarget reports whether the runs have shown that the cluster or its consumers cannot sustain the target rate.
 func (c *Capacity) IsBelowTarget() bool {
 	result, target := &c.Result, c.Inputs.Target
@@ -171,6 +176,7 @@ type Bottleneck string
 const (
 	BottleneckBrokers   Bottleneck = "brokers"   // a resource of all brokers, so more brokers would help
 	BottleneckConsumers Bottleneck = "consumers" // the size of a consumer group
+	BottleneckService   Bottleneck = "service"   // an application's service, of which no finding says what it lacks
 	BottleneckGenerator Bottleneck = "generator" // rmqbench or its machine
 	BottleneckOther     Bottleneck = "other"     // what the finding names, such as a link or one broker of several
 	BottleneckUnknown   Bottleneck = "unknown"

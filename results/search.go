@@ -48,6 +48,11 @@ type Miss struct {
 	FailedShare float64    `json:"failedShare,omitempty"` // of MissFailedSends
 	Threshold   *Threshold `json:"threshold,omitempty"`   // of MissThreshold
 
+	// OfService says that an application's service has fallen behind, or has missed a threshold. With OfResults, Group is
+	// not the service's own group, but the one that waited for its results.
+	OfService bool `json:"ofService,omitempty"`
+	OfResults bool `json:"ofResults,omitempty"`
+
 	// Throughput is the rate that was managed during an overload, and OverloadMillis how long the overload lasted. A threshold
 	// has the former if it was missed because consumers fell behind in the workload's own shape.
 	Throughput     float64 `json:"throughput,omitempty"`
@@ -84,6 +89,8 @@ func (m *Miss) Message() i18n.Message {
 		return i18n.Coded("miss.pendingSends", "sends piled up")
 	case m.Kind == MissFailedSends:
 		return i18n.Coded("miss.failedSends", "%s of the sends failed", i18n.Percent(m.FailedShare))
+	case m.OfResults:
+		return i18n.Coded("miss.results", "the service that answers to consumer group %s fell behind", m.Group)
 	case m.Kind == MissBacklog:
 		return i18n.Coded("miss.backlog", "consumer group %s fell behind", m.Group)
 	case m.Threshold != nil:

@@ -1,6 +1,10 @@
 package workloads
 
-import "slices"
+import (
+	"slices"
+
+	"rmqbench/results"
+)
 
 // WatchedGroup is a consumer group of an application. A run only reads its offsets and members from the brokers: it never
 // joins, creates, changes or deletes the group.
@@ -50,3 +54,12 @@ func (p *Plan) ObservesOnly() bool {
 
 // WatchesNeighbors reports whether the watched groups only share the brokers with the load under test.
 func (p *Plan) WatchesNeighbors() bool { return !p.LoadsApplication() && !p.ObservesOnly() }
+
+// IsAboutService reports whether a threshold covers only services that get the run's messages: their
+// results, or their watched groups.
+func (p *Plan) IsAboutService(t Threshold) bool {
+	isOwn := func(c Consumer) bool { return c.Match == nil && (t.Group == "" || t.Group == c.Name) }
+	isOfResults := t.Op == results.OpFlow || slices.Contains(results.ResultCounts, t.Metric)
+	isOfProgress := t.Def().Scope == results.OfGroups || t.Def().Scope == results.OfPhase
+	return p.LoadsApplication() && (isOfResults || isOfProgress) && !slices.ContainsFunc(p.Consumers, isOwn)
+}

@@ -98,7 +98,7 @@ func hasSingleNode(c *results.Capacity) bool { return c.Brokers == 1 && c.Replic
 func failsWithBrokerDown(c *results.Capacity) bool {
 	down := c.BrokerDown
 	if down == nil {
-		return hasSingleNode(c)
+		return hasSingleNode(c) && !c.IsAboutService()
 	}
 
 	if down.Miss == nil || isGeneratorsLimit(down) {
@@ -152,6 +152,10 @@ func describeRate(l locale.Language, c *results.Capacity) string {
 	case result.Rate == 0:
 		sentence = l.Sprintf("The limit is below %s {message|messages} a second, and the search has not found it.",
 			formatMessages(result.Miss.Rate))
+	case c.IsAboutService() && result.IsLowerBound():
+		sentence = l.Sprintf("The service keeps up with %s {message|messages} a second, and its limit was not reached.", rate)
+	case c.IsAboutService():
+		sentence = l.Sprintf("The service keeps up with %s {message|messages} a second.", rate)
 	case result.Bottleneck == results.BottleneckConsumers:
 		sentence = l.Sprintf("The consumers keep up with %s {message|messages} a second.", rate)
 	case result.IsLowerBound():
@@ -181,7 +185,7 @@ func newHeadlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	}
 
 	all := []doc.Headline{limitHeadline(l, c)}
-	if c.Brokers > 0 {
+	if c.Brokers > 0 && (c.BrokerDown != nil || !c.IsAboutService()) {
 		all = append(all, brokerDownHeadline(l, c))
 	}
 
@@ -308,6 +312,8 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 		return l.Sprintf("the machine that sent the load")
 	case bottleneck == results.BottleneckGenerator:
 		return l.Sprintf("this machine, which the cluster had to share with rmqbench")
+	case bottleneck == results.BottleneckService:
+		return l.Sprintf("the service, or the deliveries to it; the brokers accepted its messages in time")
 	case finding == nil:
 		return l.Sprintf("not known")
 	case bottleneck == results.BottleneckConsumers:
@@ -331,6 +337,9 @@ func describeChange(l locale.Language, c *results.Capacity) string {
 		return l.Sprintf("repeat the search from a larger machine, or from several with `--generators`")
 	case bottleneck == results.BottleneckGenerator:
 		return l.Sprintf("to find the limit of a cluster, run it on machines of its own, and name it with `--namesrv`")
+	case bottleneck == results.BottleneckService:
+		return l.Sprintf("make the service's handlers faster, or run more of them; " +
+			"a run above this rate with its group under `watch` says whether it lacks members, threads or queues")
 	case finding == nil && c.Result.Miss.Kind == results.MissBacklog:
 		return l.Sprintf("repeat the search with more members in %s; if that does not help, the brokers deliver too slowly",
 			locale.Clean(c.Result.Miss.Group))

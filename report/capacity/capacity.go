@@ -72,6 +72,9 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 		Charts:     []string{stepsChartName},
 	}
 
+	if c.IsAboutService() {
+		document.Title = l.Sprintf("Capacity of the service on %s for the workload %s", cluster, locale.Clean(c.Tested.Workload.Name))
+	}
 	if took := c.Finished.Sub(c.Started); took > 0 { // negative until the search has ended
 		document.Facts = append(document.Facts, doc.Fact{l.Sprintf("Duration"), locale.LongDuration(took)})
 	}

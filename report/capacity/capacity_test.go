@@ -152,11 +152,11 @@ var outcomes = map[string]struct {
 	"hung application": {
 		change: func(c *results.Capacity) {
 			c.Finished = time.Time{}
-			c.Problem = i18n.Coded("search.hung", "consumer group %s has stopped consuming, and has a backlog of %s messages",
+			c.Problem = i18n.Coded("search.unprocessed", "consumer group %s hangs or fails, and has left %s messages unprocessed",
 				"warehouse", i18n.Count(3000))
 		},
 		status: results.Incomplete,
-		want:   []string{"The search did not finish: consumer group warehouse has stopped consuming"},
+		want:   []string{"The search did not finish: consumer group warehouse hangs or fails"},
 	},
 	"empty": {
 		change: func(c *results.Capacity) { *c = results.Capacity{} },

@@ -141,6 +141,9 @@ func copyConfirmation(plan *workloads.Plan, rec *results.Record, rate float64, p
 		c.Findings = findingsOfLoad(rec)
 	case result == results.ResultFail:
 		c.Miss = &results.Miss{Kind: results.MissThreshold, Rate: rate, Threshold: &run.MissedThresholds()[0]}
+		c.Miss.OfService = slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool {
+			return t.Text == c.Miss.Threshold.Expression && plan.IsAboutService(t)
+		})
 		c.Miss.Throughput = rate * findShareConsumed(run, c.Miss.Threshold)
 		c.Findings = findingsOfLoad(rec)
 	case result == results.ResultInvalid:
@@ -177,6 +180,7 @@ func findSlowestGroup(plan *workloads.Plan, run *results.Run, rate float64) (slo
 				Rate:           rate,
 				Phase:          phase.Name,
 				Group:          group.Name,
+				OfService:      group.Watched && plan.LoadsApplication(),
 				Throughput:     throughput,
 				OverloadMillis: o.Millis,
 			}

@@ -30,7 +30,9 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 		}
 	}
 
-	planStorage(plan, c)
+	if !c.IsAboutService() {
+		planStorage(plan, c)
+	}
 	planDrain(plan, c)
 	return plan
 }

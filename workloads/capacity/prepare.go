@@ -70,6 +70,9 @@ func Prepare(ctx context.Context, c Config) (*Search, error) {
 	}
 
 	s := &Search{config: c, job: job, dir: c.Run.Out, times: newTimetable(c.MaxTime)}
+	if job.Plan.LoadsApplication() && !c.BrokerDown {
+		s.times.limit += s.times.brokerDown * 4 / 5 // each step has to wait for the service's commits and its backlog
+	}
 	if err := s.checkInput(); err != nil {
 		return nil, runner.UsageError(err)
 	}
@@ -141,7 +144,7 @@ func (s *Search) checkInput() (err error) {
 	if s.thresholds, err = chooseThresholds(s.job, c.Thresholds); err != nil {
 		return err
 	}
-	return cmp.Or(s.checkMaxRate(), s.checkTraces(), s.checkServices())
+	return cmp.Or(s.checkMaxRate(), s.checkTraces())
 }
 
 // checkMaxRate refuses phases that could exceed --max-rate in the run that confirms the result.
@@ -175,25 +178,6 @@ func (s *Search) checkTraces() error {
 			needed := measuredLength(s.job.Plan) * totalPerConfirmation
 			return i18n.Errorf("phase %s replays a trace, which a search cannot shorten: replay only the minute around its peak, "+
 				"or add --max-time %s", p.Name, (needed + time.Minute - 1).Truncate(time.Minute))
-		}
-	}
-	return nil
-}
-
-// checkServices refuses a workload that would not show when an application's service falls behind. Results that are missing do
-// not show it, because a service may drop requests.
-func (s *Search) checkServices() error {
-	plan := s.job.Plan
-	limitsFlow := func(t workloads.Threshold) bool { return t.Op == results.OpFlow && t.Unit == "us" }
-	if slices.ContainsFunc(s.thresholds, limitsFlow) {
-		return nil
-	}
-
-	for _, c := range plan.Consumers {
-		consumesRequests := func(w workloads.WatchedGroup) bool { return w.Topic == c.Match.Topic }
-		if c.Match != nil && !slices.ContainsFunc(plan.Watched, consumesRequests) {
-			return i18n.Errorf("nothing would show when the service behind %s falls behind: add its group under `watch`, "+
-				"or a threshold such as '%s.flow.p99 <= 2s'", c.Name, c.Name)
 		}
 	}
 	return nil

@@ -100,7 +100,7 @@ consumers: {c: {topic: out, match: key}}
 		"a closed loop":  {"phases: {" + steady + ", full: {duration: 5s, arrivals: max}}", "phase full could exceed --max-rate"},
 		"a fast warm-up": {"phases: {warm-up: {duration: 5s, arrivals: 900/s}, " + steady + "}", "phase warm-up could exceed"},
 		"a long trace":   {"phases: {day: {arrivals: {trace: {file: rates.csv}}}}", "or add --max-time 1h15m"},
-		"a service":      {service + "phases: {" + steady + "}", "nothing would show when the service behind c"},
+		"a service":      {service + "phases: {" + steady + "}", ""},
 		"no spaces":      {"phases: {a: {duration: 10s, arrivals: 15/s}}\nthresholds: [a.send.p99<=1s]", ""},
 	} {
 		dir := t.TempDir()

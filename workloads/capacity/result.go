@@ -77,6 +77,9 @@ func findBottleneck(miss *results.Miss, findings []results.Finding) *results.Fin
 	i := slices.IndexFunc(findings, func(f results.Finding) bool {
 		isOfDeliveries := f.Symptom == results.SymptomSlowDelivery || f.Symptom == results.SymptomEarlyDelivery
 		switch {
+		case miss.OfService && f.Cause != results.CauseGenerator:
+			// Results and thresholds do not say which of a service's groups was too slow.
+			return isOfGroup(f.Cause) && (miss.OfResults || miss.Group == "" || f.Where == miss.Group)
 		case f.Cause == results.CauseGenerator:
 			return true
 		case miss.Kind == results.MissGenerator, f.Symptom == "": // without a symptom, a finding has cost nothing
@@ -106,6 +109,8 @@ func classifyBottleneck(miss *results.Miss, finding *results.Finding, brokers in
 		return ""
 	case miss.Kind == results.MissGenerator:
 		return results.BottleneckGenerator
+	case finding == nil && miss.OfService:
+		return results.BottleneckService
 	case finding == nil:
 		return results.BottleneckUnknown
 	case finding.Cause == results.CauseGenerator:

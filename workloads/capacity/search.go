@@ -134,7 +134,7 @@ func (s *Search) limitSearch() workloads.Search {
 	// An application's group cannot be stopped, and would be the one that matters.
 	inputs := s.config.Inputs
 	keepsBacklog := func(c workloads.Consumer) bool { return c.KeepsBacklog() }
-	canStop := len(plan.Watched) == 0 && slices.ContainsFunc(plan.Consumers, keepsBacklog)
+	canStop := !plan.TestsApplication() && slices.ContainsFunc(plan.Consumers, keepsBacklog)
 	if canStop && (inputs.Outage > 0 || inputs.Backlog > 0) {
 		search.Backlog = s.times.backlog
 	}

@@ -268,6 +268,16 @@ func (s *state) endBranch(end End) {
 // Awaited returns how many flows of a group that began in a phase should have ended, and have not.
 func (t *Tracker) Awaited(group, phase int) int64 { return t.groups[group].awaitedByPhase[phase] }
 
+// Ages returns for how long each of the flows that Awaited counts has been on its way.
+func (t *Tracker) Ages(group, phase int, now time.Time) (ages []time.Duration) {
+	for _, flow := range t.groups[group].awaited {
+		if int(flow.phase) == phase {
+			ages = append(ages, time.Duration(now.UnixNano()-flow.intended))
+		}
+	}
+	return ages
+}
+
 // Matches returns the counts so far of a group with a Match.
 func (t *Tracker) Matches(group int) results.Matches {
 	g := &t.groups[group]

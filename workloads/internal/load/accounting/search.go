@@ -1,6 +1,7 @@
 package accounting
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -26,6 +27,10 @@ func (a *Aggregator) followForSearch(group string) {
 	}
 
 	a.OffsetsOf(group).OnSample = func(s history.Sample) {
+		// A service that gives messages up has no backlog, but does not keep up either.
+		if unprocessed := math.Round(s.Arrived - s.Consumed); a.plan.LoadsApplication() && unprocessed >= s.Backlog+1 {
+			s.Backlog = unprocessed
+		}
 		a.search.watched[group] = append(a.search.watched[group], s)
 	}
 }
@@ -79,7 +84,21 @@ func (a *Aggregator) Read() search.Reading {
 		})
 	}
 	clear(a.search.watched)
+
+	r.Queues = append(r.Queues, a.readRequests()...)
 	return r
+}
+
+// readRequests returns the requests that wait for their results, for each group with a workloads.Match.
+func (a *Aggregator) readRequests() (all []search.QueueUpdate) {
+	for i, c := range a.plan.Consumers {
+		if c.Match != nil {
+			matches := a.Matches(i)
+			state := history.Sample{At: a.now, Arrived: float64(matches.Requests), Backlog: float64(matches.NoResult)}
+			all = append(all, search.QueueUpdate{Group: c.Name, IsService: true, OfResults: true, States: history.Curve{state}})
+		}
+	}
+	return all
 }
 
 func (a *Aggregator) countSends(of *tallies) (sends search.SendResults) {
@@ -111,8 +130,8 @@ func (a *Aggregator) GroupsSoFar(phase int) results.Phase {
 	return sofar
 }
 
-// WindowSoFar returns the messages of a threshold in a phase that has begun, without those that are
-// still on their way.
+// WindowSoFar returns the messages of a threshold in a phase that has begun. Of those that are still on
+// their way, it has only the flows that have already missed the threshold's limit, with their age.
 func (a *Aggregator) WindowSoFar(phase int, t workloads.Threshold) *history.Window {
 	w := a.newWindow(t)
 	for _, broker := range a.brokerNames() {
@@ -125,5 +144,29 @@ func (a *Aggregator) WindowSoFar(phase int, t workloads.Threshold) *history.Wind
 			w.addTally(phase, stream, broker, &tallies[stream])
 		}
 	}
-	return w.viewUntil(a.now)
+
+	window := w.viewUntil(a.now)
+	if t.Op == results.OpFlow && t.Def().IsLatency() {
+		a.addOverdueFlows(window, phase, t)
+	}
+	return window
+}
+
+func (a *Aggregator) addOverdueFlows(window *history.Window, phase int, t workloads.Threshold) {
+	if window.Times == nil {
+		window.Times = results.NewHistogram()
+	}
+
+	for i, c := range a.plan.Consumers {
+		if t.Group != "" && t.Group != c.Name {
+			continue
+		}
+
+		for _, age := range a.flows.Ages(i, phase, a.start.Add(a.now)) {
+			if micros := age.Microseconds(); float64(micros) > t.Value {
+				_ = window.Times.RecordValue(min(micros, window.Times.HighestTrackableValue())) // it is in range
+				window.Count++
+			}
+		}
+	}
 }

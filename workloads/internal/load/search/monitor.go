@@ -38,6 +38,8 @@ type QueueUpdate struct {
 
 	IsService bool // the group is of an application that gets the run's messages, and not a neighbor
 	Filters   bool // its offsets may stay behind the messages that it does not want
+	// OfResults says that the queue has the requests whose results the group has not received yet.
+	OfResults bool
 }
 
 const (
@@ -49,7 +51,8 @@ const (
 // monitor keeps the recent readings of a run, and finds overloads in them.
 type monitor struct {
 	readings       []Reading // never empty
-	queues         []*queue
+	all            []*queue  // as in a Reading
+	queues         []*queue  // those that decide a step
 	maxFailedShare float64
 }
 
@@ -61,11 +64,12 @@ func newMonitor(allowedErrorRate float64) *monitor {
 func (m *monitor) add(r Reading) {
 	m.readings = appendBounded(m.readings, r)
 	for i, update := range r.Queues {
-		if i == len(m.queues) {
-			m.queues = append(m.queues, newQueue(update))
+		if i == len(m.all) {
+			m.all = append(m.all, newQueue(update))
+			m.queues = append(m.queues, m.all[i])
 		}
 		for _, state := range update.States {
-			m.queues[i].add(state)
+			m.all[i].add(state)
 		}
 	}
 }
@@ -85,23 +89,26 @@ func (m *monitor) leastKnown() *queue {
 // busyPeriod is a time in which something worked at its limit.
 type busyPeriod struct {
 	queue    *queue        // nil if sends were rejected
-	from, to time.Duration // for a queue, these are a time within the period, and measure finds its ends
+	from, to time.Duration // for a queue, these are times within the period, and measure finds its ends
 }
 
 // findGrowingQueue returns the first queue that is overloaded in a step that began at a time, or nil.
 func (m *monitor) findGrowingQueue(began time.Duration) (*results.Miss, *busyPeriod) {
 	for _, q := range m.queues {
-		if !q.isOverloaded(began) {
-			continue
+		if q.isOverloaded(began) {
+			return q.describeOverload()
 		}
-
-		miss := &results.Miss{Kind: results.MissBacklog, Group: q.group}
-		if q.group == "" {
-			miss.Kind = results.MissPendingSends
-		}
-		return miss, &busyPeriod{queue: q, from: q.latest().At, to: q.latest().At}
 	}
 	return nil, nil
+}
+
+// describeOverload returns the miss and the busy period of a queue that is overloaded now.
+func (q *queue) describeOverload() (*results.Miss, *busyPeriod) {
+	miss := &results.Miss{Kind: results.MissBacklog, Group: q.group, OfService: q.isService, OfResults: q.ofResults}
+	if q.group == "" {
+		miss.Kind = results.MissPendingSends
+	}
+	return miss, &busyPeriod{queue: q, from: q.latest().At, to: q.latest().At}
 }
 
 // resultsSince returns the results of the sends that have ended since a time.
@@ -124,7 +131,7 @@ func (m *monitor) measure(period *busyPeriod) (throughput float64, length time.D
 	from, to := period.from, period.to
 	servedShare := 1.0
 	if period.queue != nil {
-		first, last := period.queue.findBusyPeriod(period.from)
+		first, last := period.queue.findBusyPeriod(period.from, period.to)
 		from = first.At - period.queue.delay
 		to = last.At - period.queue.delay
 		servedShare -= (last.Backlog - first.Backlog) / max(1, last.Arrived-first.Arrived)
@@ -151,7 +158,11 @@ func (m *monitor) measure(period *busyPeriod) (throughput float64, length time.D
 // learnCalm takes the waits of a time without an overload.
 func (m *monitor) learnCalm(from, to time.Duration) {
 	for _, q := range m.queues {
-		q.learnCalm(from, to)
+		if q.isService {
+			q.learnHandlerTime(from)
+		} else {
+			q.learnCalm(from, to)
+		}
 	}
 }
 

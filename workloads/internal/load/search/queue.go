@@ -32,20 +32,26 @@ type queue struct {
 	delay  time.Duration // as in QueueUpdate
 	states history.Curve // in the order of time; never empty
 
-	isService, filters bool // as in QueueUpdate
+	isService, filters, ofResults bool // as in QueueUpdate
 
 	calmWait time.Duration // the longest wait of the calmest step
 	stuck    float64       // messages that stay however long the run pauses, such as lost ones
 }
 
 func newQueue(of QueueUpdate) *queue {
+	calmWait := maxCalmWait
+	if of.IsService {
+		calmWait = firstHandlerTime
+	}
+
 	return &queue{
 		group:     of.Group,
 		delay:     of.Delay,
 		isService: of.IsService,
-		filters:   of.Filters,
+		filters:   of.Filters || of.OfResults, // a service need not answer every request
+		ofResults: of.OfResults,
 		states:    history.Curve{{}},
-		calmWait:  maxCalmWait,
+		calmWait:  calmWait,
 	}
 }
 
@@ -99,12 +105,13 @@ func (q *queue) isOverloaded(began time.Duration) bool {
 	return backlog.IsOverloaded(q.states, began, q.calmWait, q.stuck)
 }
 
-// findBusyPeriod returns the first and the last state of the busy period around a time.
-func (q *queue) findBusyPeriod(within time.Duration) (first, last history.Sample) {
-	middle := q.states.IndexAt(within)
+// findBusyPeriod returns the first and the last state of the busy period around two times.
+func (q *queue) findBusyPeriod(early, late time.Duration) (first, last history.Sample) {
+	middle := q.states.IndexAt(late)
 
-	from := middle
-	for from > 0 && q.isBusy(q.states[from-1]) {
+	// Near the ends of a service's period, some of its threads are idle while others have slow messages.
+	from := q.states.IndexAt(early)
+	for !q.isService && from > 0 && q.isBusy(q.states[from-1]) {
 		from--
 	}
 
@@ -157,7 +164,8 @@ func (q *queue) hasHung(loadBegan time.Duration) bool {
 	}
 
 	first := q.states[q.states.IndexAt(last.At-stuckAfter)]
-	hasWaited := first.Backlog >= 1 && first.At < last.At
+	strays := q.stuck + strayShare*(last.Arrived-q.states.ArrivedBy(loadBegan))
+	hasWaited := first.Backlog >= q.stuck+1 && last.Backlog > strays && first.At < last.At
 	if q.filters { // the last messages may be unwanted, but not all of a phase
 		first = q.states[q.states.IndexAt(loadBegan)]
 	}

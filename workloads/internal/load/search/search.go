@@ -12,6 +12,8 @@
 //     is not sustained, a lower rate is held.
 //  4. The thresholds of quieter phases are tried at their own shares of that rate, unless a step has already met them.
 //
+// The service of an application is a queue too; service.go has the rules in which it differs.
+//
 // The package reads no clock and does no I/O: it steers and observes the run through Load, from one goroutine.
 package search
 
@@ -189,8 +191,16 @@ func (s *searcher) locate(g goal, last estimate) estimate {
 			break
 		}
 
-		next := s.rise(g, last.rate*(1+s.Tolerance), s.Tolerance)
-		isCutShort := next.miss == nil && next.rate < g.max
+		// A short step does not show a slight overload of a service.
+		stride := s.Tolerance
+		isOfService := last.miss.OfService && last.miss.IsOverload()
+		if isOfService {
+			stride = serviceStride
+		}
+
+		next := s.rise(g, last.rate*(1+stride), stride)
+		isTooClose := isOfService && g.max < last.rate*(1+stride)
+		isCutShort := next.miss == nil && (next.rate < g.max || isTooClose)
 		if isCutShort {
 			break
 		}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
 )
@@ -60,15 +59,7 @@ func (s *stepper) readAt(at time.Duration) bool {
 		return false
 	}
 	s.monitor.add(reading)
-
-	// No lower rate would help an application that hangs, and each step would add to its backlog.
-	for _, q := range s.monitor.queues {
-		if q.isService && q.hasHung(s.loadBegan) {
-			s.load.Abort(i18n.Coded("search.hung", "consumer group %s has stopped consuming, and has a backlog of %s {message|messages}",
-				q.group, i18n.Count(int64(q.latest().Backlog))))
-			s.isStopped = true
-		}
-	}
+	s.stopIfHung()
 	return !s.isStopped
 }
 
@@ -111,6 +102,7 @@ func (s *stepper) warmUp() {
 
 	ended := s.now()
 	s.pause(0)
+	s.checkAnswers()
 	s.monitor.learnCalm(began, ended)
 }
 
@@ -133,6 +125,7 @@ func (s *stepper) awaitEmptyQueues(end time.Duration) {
 func (s *stepper) try(thresholds []workloads.Threshold, rate float64) *results.Miss {
 	length := s.plan.Search.Step
 	length = max(length, min(maxProlongation*length, time.Duration(minMessages/rate*float64(time.Second))))
+	length += 2 * s.monitor.longestHandlerTime() // to occupy a service's threads, and to finish a message that had to wait
 	step := trial{thresholds: thresholds, rate: rate, length: length, firstCheck: length}
 
 	miss := s.runStep(step)
@@ -169,8 +162,9 @@ func (s *stepper) runStep(t trial) *results.Miss {
 		return nil
 	}
 
-	// Only a short step that has met its conditions is followed by a higher rate.
-	if miss != nil || t.isHold {
+	// Only a short step that has met its conditions is followed by a higher rate. The
+	// backlog of a service would count against that rate.
+	if miss != nil || t.isHold || s.monitor.hasService() {
 		s.pause(number)
 	}
 
@@ -227,7 +221,7 @@ func (s *stepper) watchStep(phase string, t trial) (*results.Miss, *busyPeriod) 
 		isEmpty := s.monitor.resultsSince(began).Ended == 0 && known < maxProlongation*t.length
 		isLast := known >= t.length && !isEmpty
 		if miss := s.checkThresholds(phase, t, isLast); miss != nil || isLast {
-			return miss, nil
+			return s.explainByOverload(miss, began)
 		}
 		nextCheck = min(t.length, nextCheck+s.plan.Search.Step)
 	}
@@ -237,7 +231,10 @@ func (s *stepper) watchStep(phase string, t trial) (*results.Miss, *busyPeriod) 
 // findOverload returns nil unless the step that began at a time overloads something.
 func (s *stepper) findOverload(began time.Duration) (*results.Miss, *busyPeriod) {
 	if miss, period := s.monitor.findGrowingQueue(began); miss != nil {
-		if miss.Kind == results.MissBacklog && !s.staysBusy(period.queue) {
+		if miss.OfService && !s.keepsGrowing(period, began) {
+			return nil, nil
+		}
+		if miss.Kind == results.MissBacklog && !miss.OfService && !s.staysBusy(period.queue) {
 			return nil, nil
 		}
 		return miss, period
@@ -266,7 +263,7 @@ func (s *stepper) findOverload(began time.Duration) (*results.Miss, *busyPeriod)
 // staysBusy lets the overload of a group go on until it has had minSample messages, and reports whether it has lasted. Among
 // a few messages, one member may get far more than its share by chance, and the group would seem slower than it is.
 func (s *stepper) staysBusy(q *queue) bool {
-	first, _ := q.findBusyPeriod(q.latest().At)
+	first, _ := q.findBusyPeriod(q.latest().At, q.latest().At)
 	isDecided := func() bool { return q.latest().Arrived-first.Arrived >= minSample || !q.isBusy(q.latest()) }
 
 	if !isDecided() {
@@ -307,7 +304,7 @@ func (s *stepper) checkThresholds(phase string, t trial, isLast bool) *results.M
 		case threshold.Unit == "us" && exceeds(lateness.P99, threshold.Value/2):
 			return &results.Miss{Kind: results.MissGenerator}
 		default:
-			return &results.Miss{Kind: results.MissThreshold, Threshold: &result}
+			return &results.Miss{Kind: results.MissThreshold, Threshold: &result, OfService: s.plan.IsAboutService(threshold)}
 		}
 	}
 	return nil
