@@ -233,6 +233,8 @@ type CapacityPlan struct {
 	Masters int `json:"masters"`
 	// Group is the size that the group of the result's finding needs. It is absent unless the consumers are the bottleneck.
 	Group *GroupSize `json:"group,omitempty"`
+	// ServiceFactor is how many times as much a service must manage. It is absent unless a service is the limit.
+	ServiceFactor float64 `json:"serviceFactor,omitempty"`
 
 	DiskBytes  float64 `json:"diskBytes"`  // of each node; 0 if it is not known, like CacheBytes
 	CacheBytes float64 `json:"cacheBytes"` // page cache of each node, for what was written last

@@ -337,6 +337,8 @@ func describeChange(l locale.Language, c *results.Capacity) string {
 		return l.Sprintf("repeat the search from a larger machine, or from several with `--generators`")
 	case bottleneck == results.BottleneckGenerator:
 		return l.Sprintf("to find the limit of a cluster, run it on machines of its own, and name it with `--namesrv`")
+	case plan != nil && plan.ServiceFactor > 0 && plan.ServiceFactor <= 1:
+		return l.Sprintf("nothing, for this target")
 	case bottleneck == results.BottleneckService:
 		return l.Sprintf("make the service's handlers faster, or run more of them; " +
 			"a run above this rate with its group under `watch` says whether it lacks members, threads or queues")

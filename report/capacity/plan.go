@@ -2,6 +2,7 @@ package capacity
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -31,7 +32,7 @@ func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 		return nil
 	}
 
-	items := slices.Concat(planBrokers(l, c), planGroup(l, c), planDisk(l, c), planMemory(l, c), planDrain(l, c))
+	items := slices.Concat(planBrokers(l, c), planService(l, c), planGroup(l, c), planDisk(l, c), planMemory(l, c), planDrain(l, c))
 	if len(items) == 0 {
 		return nil
 	}
@@ -72,6 +73,19 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 		name:    l.Sprintf("Nodes with all replicas"),
 		value:   strconv.Itoa(plan.Masters * c.Replicas),
 		formula: l.Sprintf("%d {broker|brokers} × %d {replica|replicas}", plan.Masters, c.Replicas),
+	}}
+}
+
+func planService(l locale.Language, c *results.Capacity) []planItem {
+	if c.Plan.ServiceFactor == 0 {
+		return nil
+	}
+
+	return []planItem{{
+		name:  l.Sprintf("Capacity that the service needs"),
+		value: l.Sprintf("%.1f times the tested one", c.Plan.ServiceFactor),
+		formula: fmt.Sprintf("%s ÷ (%s × %s)",
+			locale.Rate(c.Plan.Target), locale.Rate(c.Result.Rate), formatShare(1-c.Inputs.Headroom, 1)),
 	}}
 }
 

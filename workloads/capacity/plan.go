@@ -30,6 +30,9 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 		}
 	}
 
+	if c.IsAboutService() && !c.Result.IsLowerBound() {
+		plan.ServiceFactor = float64(roundUp(10*factor)) / 10
+	}
 	if !c.IsAboutService() {
 		planStorage(plan, c)
 	}

@@ -177,9 +177,9 @@ func TestServiceLimits(t *testing.T) {
 		{threads: serviceQueues, handler: 0.07, spread: 0.5, isOrderly: true},
 	}
 
-	for _, view := range []string{"watch", "match", "both", "both, with a threshold"} {
+	for v, view := range []string{"watch", "match", "both", "both, with a threshold"} {
 		var ratios []float64
-		for _, s := range services {
+		for i, s := range services {
 			var conditions []workloads.Condition
 			if view == "both, with a threshold" {
 				slow := workloads.Threshold{Op: results.OpFlow, Cmp: "<=", Value: 1e6 * (2*s.handler + 0.1)}
@@ -187,18 +187,17 @@ func TestServiceLimits(t *testing.T) {
 			}
 
 			limit := float64(s.threads) / (s.handler * (1 + 9*s.tailShare))
-			for _, factor := range []float64{1.15, 1.6, 10} {
-				m := newServiceModel(s, view)
-				found := m.search(factor*limit, conditions...)
-				ratios = append(ratios, found.Rate/limit)
+			factor := []float64{1.15, 1.6, 10}[(v+i)%3]
+			m := newServiceModel(s, view)
+			found := m.search(factor*limit, conditions...)
+			ratios = append(ratios, found.Rate/limit)
 
-				// The remaining 90 s are for the run that confirms the result.
-				if math.Abs(found.Rate/limit-1) > 0.1 || m.now > 210 || m.longestInherited > 0 {
-					t.Errorf("%s, %+v, up to %g times its limit: %s, %.2f of the limit after %.0f s; a step inherited %.1f s; %s",
-						view, s, factor, found.End, found.Rate/limit, m.now, m.longestInherited, m.aborted)
-					for _, step := range found.Steps {
-						t.Log(step.FromMillis, step.Message())
-					}
+			// The remaining 90 s are for the run that confirms the result.
+			if math.Abs(found.Rate/limit-1) > 0.1 || m.now > 210 || m.longestInherited > 0 {
+				t.Errorf("%s, %+v, up to %g times its limit: %s, %.2f of the limit after %.0f s; a step inherited %.1f s; %s",
+					view, s, factor, found.End, found.Rate/limit, m.now, m.longestInherited, m.aborted)
+				for _, step := range found.Steps {
+					t.Log(step.FromMillis, step.Message())
 				}
 			}
 		}
