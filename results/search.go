@@ -90,7 +90,7 @@ func (m *Miss) Message() i18n.Message {
 	case m.Kind == MissFailedSends:
 		return i18n.Coded("miss.failedSends", "%s of the sends failed", i18n.Percent(m.FailedShare))
 	case m.OfResults:
-		return i18n.Coded("miss.results", "the service that answers to consumer group %s fell behind", m.Group)
+		return i18n.Coded("miss.results", "the service fell behind, as consumer group %s saw", m.Group)
 	case m.Kind == MissBacklog:
 		return i18n.Coded("miss.backlog", "consumer group %s fell behind", m.Group)
 	case m.Threshold != nil:

@@ -71,7 +71,7 @@ func Prepare(ctx context.Context, c Config) (*Search, error) {
 
 	s := &Search{config: c, job: job, dir: c.Run.Out, times: newTimetable(c.MaxTime)}
 	if job.Plan.LoadsApplication() && !c.BrokerDown {
-		s.times.limit += s.times.brokerDown * 4 / 5 // each step has to wait for the service's commits and its backlog
+		s.times.limit += s.times.brokerDown / 2 // each step has to wait for the service's commits and its backlog
 	}
 	if err := s.checkInput(); err != nil {
 		return nil, runner.UsageError(err)

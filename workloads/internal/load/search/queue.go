@@ -131,7 +131,7 @@ func (q *queue) findBusyPeriod(early, late time.Duration) (first, last history.S
 func (q *queue) hasSettled(since time.Duration) bool {
 	state := q.latest()
 
-	patience := stuckAfter
+	patience := q.patience()
 	if !q.isBusy(state) && state.At-since > q.calmWait {
 		patience = lingerTime // only the messages of others are in transit
 	}
@@ -159,7 +159,7 @@ func (q *queue) lastChange(since time.Duration) time.Duration {
 // latest phase with arrivals began.
 func (q *queue) hasHung(loadBegan time.Duration) bool {
 	last := q.latest()
-	if q.filters && last.At-loadBegan < stuckAfter {
+	if q.filters && last.At-loadBegan < q.patience() {
 		return false
 	}
 

@@ -227,7 +227,7 @@ func (s *searcher) holdHighest(g goal, next estimate) (_ estimate, held time.Dur
 
 		length := s.holdLength(next)
 		miss := s.hold(g.thresholds, next.rate, length)
-		if s.mayBeHiccup(miss, length) && s.hasTimeFor(length/2) {
+		if (s.mayBeHiccup(miss, length) || s.mayBeStall(miss)) && s.hasTimeFor(length/2) {
 			length = s.holdLength(next)
 			miss = s.hold(g.thresholds, next.rate, length)
 		}

@@ -40,7 +40,7 @@ func (s *stepper) stopIfHung() {
 		waiting := i18n.Count(int64(q.latest().Backlog))
 		if q.ofResults {
 			s.abort(i18n.Coded("search.noResults",
-				"the service sends no results to %s, and %s {request is|requests are} waiting", q.group, waiting))
+				"consumer group %s gets no results from the service, and %s {request is|requests are} waiting", q.group, waiting))
 		} else {
 			s.abort(i18n.Coded("search.unprocessed",
 				"consumer group %s hangs or fails, and has left %s {message|messages} unprocessed", q.group, waiting))
@@ -55,6 +55,21 @@ func (s *stepper) abort(cause i18n.Message) {
 	}
 }
 
+// patience returns for how long a queue may stand still before its messages count as stuck. For its first
+// result, a service may have to load classes, look up a route and connect.
+func (q *queue) patience() time.Duration {
+	if last := q.latest(); q.ofResults && last.Backlog == last.Arrived {
+		return 4 * stuckAfter
+	}
+	return stuckAfter
+}
+
+// mayBeStall reports whether an overload of something else than the service is to be tried again. The
+// steps of a service are too slow to climb back from the low estimate that one stall of a broker gives.
+func (s *stepper) mayBeStall(miss *results.Miss) bool {
+	return miss != nil && miss.IsOverload() && !miss.OfService && s.monitor.hasService()
+}
+
 // checkAnswers follows the warm-up. If a service has left requests without a result even then, such
 // requests would look like a growing backlog at any rate. Only its offsets can then show its limit.
 func (s *stepper) checkAnswers() {
@@ -62,7 +77,7 @@ func (s *stepper) checkAnswers() {
 
 	for _, q := range s.monitor.queues {
 		if isDropping(q) && !s.watchesServiceOf(q.group) {
-			s.abort(i18n.Coded("search.unanswered", "%s of %s {request|requests} got no result in %s even at the first rate; "+
+			s.abort(i18n.Coded("search.unanswered", "%s of %s {request|requests} got no result in consumer group %s even at the first rate; "+
 				"if that is intended, add the service's group under `watch`",
 				i18n.Count(int64(q.stuck)), i18n.Count(int64(q.latest().Arrived)), q.group))
 		}

@@ -150,7 +150,7 @@ func (m *serviceModel) search(maxRate float64, conditions ...workloads.Condition
 	plan := newPlan(conditions...)
 	plan.Search.Start = min(10, maxRate)
 	plan.Search.Max = math.Round(maxRate)
-	plan.Search.Time = 170 * time.Second
+	plan.Search.Time = 155 * time.Second
 
 	plan.Producers = []workloads.Producer{{Topic: "orders"}}
 	plan.Consumers = []workloads.Consumer{{Name: "results", Match: &workloads.Match{Topic: "orders"}}}
@@ -192,8 +192,8 @@ func TestServiceLimits(t *testing.T) {
 			found := m.search(factor*limit, conditions...)
 			ratios = append(ratios, found.Rate/limit)
 
-			// The remaining 90 s are for the run that confirms the result.
-			if math.Abs(found.Rate/limit-1) > 0.1 || m.now > 210 || m.longestInherited > 0 {
+			// The remaining 100 s are for the run that confirms the result.
+			if math.Abs(found.Rate/limit-1) > 0.1 || m.now > 200 || m.longestInherited > 0 {
 				t.Errorf("%s, %+v, up to %g times its limit: %s, %.2f of the limit after %.0f s; a step inherited %.1f s; %s",
 					view, s, factor, found.End, found.Rate/limit, m.now, m.longestInherited, m.aborted)
 				for _, step := range found.Steps {
@@ -229,5 +229,15 @@ func TestServiceThatDropsRequests(t *testing.T) {
 		if m.aborted.Code != tt.abort || math.Abs(found.Rate-want) > want/10 {
 			t.Errorf("%+v: %.1f/s, %s", tt, found.Rate, m.aborted)
 		}
+	}
+}
+
+func TestColdServiceHasNotHung(t *testing.T) {
+	t.Parallel()
+
+	m := newServiceModel(service{threads: 10, handler: 0.2}, "match")
+	m.free = slices.Repeat([]float64{12}, m.threads)
+	if found := m.search(150); math.Abs(found.Rate/50-1) > 0.1 {
+		t.Errorf("%.1f/s, %s", found.Rate, m.aborted)
 	}
 }

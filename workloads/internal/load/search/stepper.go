@@ -129,7 +129,7 @@ func (s *stepper) try(thresholds []workloads.Threshold, rate float64) *results.M
 	step := trial{thresholds: thresholds, rate: rate, length: length, firstCheck: length}
 
 	miss := s.runStep(step)
-	if miss != nil && !miss.IsOverload() {
+	if (miss != nil && !miss.IsOverload()) || s.mayBeStall(miss) {
 		return s.runStep(step)
 	}
 	return miss
