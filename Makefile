@@ -95,8 +95,9 @@ test-application: ## the outages that client-java reports, against a plain log a
 	@$(GO) test -count 1 -v -vet=off -tags application -parallel 3 -run 'PlainLog/$(ONLY)' ./workloads/runner
 	@cd test/application && $(GO) test -vet=off -tags application -timeout 0 -run '/$(ONLY)' -rounds $(or $(ROUNDS),10) -keep '$(abspath $(KEEP))'
 
-test-service: ## the example service on refbroker and Java, with measured against true values; needs Java and a quiet machine; ONLY=go-single/limit selects
-	$(GO) test -tags soak,java -count 1 -timeout 30m -v -run 'TestSoakService/$(ONLY)' ./test/e2e
+test-service: ## what a run says about a watched service, against the service's own log; needs Java; ONLY=go-pop selects, KEEP=DIR keeps the runs, RECORD=1 records them, RMQBENCH=FILE tests another build
+	@cd test/service && $(GO) test -vet=off -tags java -timeout 0 -v -run 'TestTrials/($(value ONLY))' -trials $(or $(TRIALS),14) \
+	  -keep '$(abspath $(KEEP))' -program '$(abspath $(RMQBENCH))' $(if $(RECORD),-record)
 
 vet: ## vet with every build tag, so that no test stops compiling unnoticed
 	$(GO) vet -tags e2e,java,soak,browser,kubernetes,diagnosis,capacity,application,guides,differential,release ./...
