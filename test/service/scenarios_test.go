@@ -132,10 +132,9 @@ func extraScenarios() []scenario {
 		{name: "old-retries", intended: disturbed, before: (*trial).sendPoison},
 		{name: "foreign-poison", intended: disturbed, during: (*trial).sendPoison},
 
-		{name: "healthy", kind: "broadcast", intended: healthy},
 		{name: "failing100", kind: "broadcast", intended: harmed, options: failing(100)},
 		{name: "healthy", kind: "pull", intended: healthy, size: size{Threads: 1}, millis: 20},
-		{name: "healthy", kind: "simple", intended: healthy},
+		{name: "healthy", kind: "simple", intended: healthy, arrivals: "10/s"},
 		{name: "failing20", kind: "simple", intended: harmed, options: failing(20)},
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -105,6 +106,9 @@ func followUps(original scenario, advice size) []scenario {
 	return []scenario{advised, half}
 }
 
+// absolutePath matches the paths of this machine in the settings of the nodes.
+var absolutePath = regexp.MustCompile(`: "/[^"\\]*"`)
+
 // recordTrial archives the truth, and the files of a run that the analysis needs.
 func recordTrial(t *testing.T, name, runDir string) {
 	dir := filepath.Join(t.TempDir(), name)
@@ -114,6 +118,9 @@ func recordTrial(t *testing.T, name, runDir string) {
 	for _, file := range files {
 		content, err := os.ReadFile(filepath.Join(runDir, file))
 		harness.Must(t, err)
+		if file == results.RunFile {
+			content = absolutePath.ReplaceAll(content, []byte(`: "/data"`))
+		}
 		harness.Must(t, os.WriteFile(filepath.Join(dir, file), content, 0o644))
 	}
 

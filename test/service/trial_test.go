@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +17,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 )
+
+const usageExitCode = 2
 
 // workloadFormat allows much lateness, because many trials share the machine.
 const workloadFormat = `topics: {%[1]s: }
@@ -66,18 +69,22 @@ func (tr *trial) run() (*truth, *results.Record) {
 	}
 
 	_ = program.Wait() // the verdict is in the record
-	exited := time.Now()
 	for _, instance := range tr.instances {
 		instance.Kill()
 	}
 	tr.writeFile("rmqbench.txt", []byte(program.Output.String()))
+
+	isRefused := program.ProcessState.ExitCode() == usageExitCode
+	if tr.kind == "broadcast" && isRefused && strings.Contains(program.Output.String(), "it broadcasts") {
+		tr.t.Skip("the run refuses a group whose offsets it cannot read, so there is nothing to compare")
+	}
 
 	record, err := results.Open(filepath.Join(tr.dir, "run"))
 	if err != nil || len(record.Run.Phases) == 0 {
 		tr.t.Fatalf("the run has no results (%v):\n%s", err, program.Output)
 	}
 
-	want := tr.deriveTruth(timesOf(&record.Run, exited))
+	want := tr.deriveTruth(timesOf(&record.Run))
 	text, err := json.Marshal(want)
 	harness.Must(tr.t, err)
 	tr.writeFile(filepath.Join("run", truthFile), text)

@@ -51,7 +51,7 @@ const (
 )
 
 // bounds are the lowest and the highest right value of a count. A run takes its last count between
-// the end of its last phase and its exit, so they differ if the service was still busy then.
+// the end of its last phase and its finish, so they differ if the service was still busy then.
 type bounds [2]int
 
 func (b bounds) String() string {
