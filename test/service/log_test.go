@@ -67,16 +67,16 @@ func (tr *trial) readLogs() (calls []call) {
 	return calls
 }
 
-type runTimes struct{ start, loadStart, loadEnd, drainEnd, finish int64 }
+type runTimes struct{ start, loadStart, loadEnd, drainEnd, exit int64 }
 
-func timesOf(run *results.Run) runTimes {
+func timesOf(run *results.Run, exited time.Time) runTimes {
 	start := run.Started.UnixMilli()
 	return runTimes{
 		start:     start,
 		loadStart: start + run.Phases[0].StartMillis,
 		loadEnd:   start + run.Phases[0].EndMillis,
 		drainEnd:  start + run.Phases[len(run.Phases)-1].EndMillis,
-		finish:    run.Finished.UnixMilli(),
+		exit:      exited.UnixMilli(),
 	}
 }
 
@@ -133,7 +133,7 @@ func (e *evidence) setRates(want *truth) {
 	for _, m := range e.messages {
 		add(want.Arrived, m.stored)
 	}
-	for _, at := range e.firstTimes(succeeded, e.finish) {
+	for _, at := range e.firstTimes(succeeded, e.exit) {
 		add(want.Processed, at)
 	}
 	for _, c := range e.calls {
@@ -182,7 +182,7 @@ func (e *evidence) countUntil(until int64) (n counts) {
 
 func (e *evidence) setCounts(want *truth) {
 	early := e.countUntil(e.drainEnd)
-	late := e.countUntil(e.finish)
+	late := e.countUntil(e.exit)
 	boundsOf := func(values ...int) bounds { return bounds{slices.Min(values), slices.Max(values)} }
 
 	want.FailedAttempts = late.failures
@@ -198,8 +198,9 @@ func (e *evidence) setCounts(want *truth) {
 }
 
 func (e *evidence) setCondition(want *truth) {
-	starts := e.firstTimes(started, e.finish)
-	successes := e.firstTimes(succeeded, e.finish)
+	end := e.drainEnd + longWait.Milliseconds()
+	starts := e.firstTimes(started, end)
+	successes := e.firstTimes(succeeded, end)
 
 	waiting := 0 // at the end of the load
 	for _, m := range e.messages {
@@ -212,7 +213,7 @@ func (e *evidence) setCondition(want *truth) {
 			want.Unprocessed++
 		}
 
-		start := cmp.Or(starts[m.key], e.finish)
+		start := cmp.Or(starts[m.key], end)
 		want.LongestWaitMillis = max(want.LongestWaitMillis, start-m.stored)
 		if start > e.loadEnd {
 			waiting++

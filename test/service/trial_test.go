@@ -69,6 +69,10 @@ func (tr *trial) run() (*truth, *results.Record) {
 	}
 
 	_ = program.Wait() // the verdict is in the record
+	exited := time.Now()
+
+	// A healthy service may still be working on its last orders.
+	time.Sleep(longWait)
 	for _, instance := range tr.instances {
 		instance.Kill()
 	}
@@ -84,7 +88,7 @@ func (tr *trial) run() (*truth, *results.Record) {
 		tr.t.Fatalf("the run has no results (%v):\n%s", err, program.Output)
 	}
 
-	want := tr.deriveTruth(timesOf(&record.Run))
+	want := tr.deriveTruth(timesOf(&record.Run, exited))
 	text, err := json.Marshal(want)
 	harness.Must(tr.t, err)
 	tr.writeFile(filepath.Join("run", truthFile), text)

@@ -34,7 +34,7 @@ func (s size) with(advice size) size {
 type condition string
 
 const (
-	// harmed means that the service fell behind, or had not processed an order when the run ended.
+	// harmed means that the service fell behind, or had not processed an order soon after the run.
 	harmed condition = "harmed"
 	// delayed means that all orders were processed, but some waited long or the service was at its
 	// limit. Any verdict may be right.
@@ -51,7 +51,7 @@ const (
 )
 
 // bounds are the lowest and the highest right value of a count. A run takes its last count between
-// the end of its last phase and its finish, so they differ if the service was still busy then.
+// the end of its last phase and its exit, so they differ if the service was still busy then.
 type bounds [2]int
 
 func (b bounds) String() string {
