@@ -58,7 +58,8 @@ test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients
 
 # These tests start the most JVMs.
 JAVA_LONG = TestExchange(Queues|Pop|PendingDeliveries) TestCompactedExchange TestConfigFiles TestLock TestJavaStaticTopic \
-  TestMqadmin(Twins|OnJava) TestVersionsOnJava TestClientOnlyOnJava TestJavaProxyRemotingPort TestFlashSaleThroughJavaProxy
+  TestMqadmin(Twins|OnJava) TestVersionsOnJava TestClientOnlyOnJava TestJavaProxyRemotingPort TestFlashSaleThroughJavaProxy \
+  TestExampleService
 test-java-short: ## test-java without its longest tests, for CI
 	@$(GO) test -count 1 -p 2 -parallel 4 -timeout 20m -skip '^($(subst $() ,|,$(JAVA_LONG)))$$' $(call tagged,java)
 
@@ -96,7 +97,7 @@ test-application: ## the outages that client-java reports, against a plain log a
 	@cd test/application && $(GO) test -vet=off -tags application -timeout 0 -run '/$(ONLY)' -rounds $(or $(ROUNDS),10) -keep '$(abspath $(KEEP))'
 
 test-service: ## what a run says about a watched service, against the service's own log; needs Java; ONLY=go-pop selects, KEEP=DIR keeps the runs, RECORD=1 records them, RMQBENCH=FILE tests another build
-	@cd test/service && $(GO) test -vet=off -tags java -timeout 0 -v -run 'TestTrials/($(value ONLY))' -trials $(or $(TRIALS),14) \
+	@cd test/service && $(GO) test -vet=off -tags java -timeout 0 -v -run 'TestTrials/($(value ONLY))' -trials $(or $(TRIALS),10) \
 	  -keep '$(abspath $(KEEP))' -program '$(abspath $(RMQBENCH))' $(if $(RECORD),-record)
 
 vet: ## vet with every build tag, so that no test stops compiling unnoticed

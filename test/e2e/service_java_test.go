@@ -25,11 +25,10 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// The tests in this file run the example service, an application that knows nothing of rmqbench. Its settings and its own
+// The tests in this file run the trial service, an application that knows nothing of rmqbench. Its settings and its own
 // counts are the truth against which a run is checked. TestSoakService repeats them on Java, and checks rates and times.
 const (
-	serviceSource = "../../docs/examples/service/OrderService.java"
-	serviceGroup  = "order-service"
+	serviceGroup = "order-service"
 
 	// The delay is long, so that the service's own send and the two trips through the broker are a small part of it.
 	serviceThreads = 50
@@ -228,7 +227,7 @@ thresholds: [order-service.lag.max < 10]`,
 	commandOf(t, "tester", needed).run(t, 99)
 }
 
-// application is a cluster with the topics of the example service.
+// application is a cluster with the topics of the trial service.
 type application struct{ *source }
 
 func newApplication(t *testing.T, profile string) *application {
@@ -398,7 +397,7 @@ func (a *application) sendOtherResults(t *testing.T) {
 	})
 }
 
-// service is a running instance of the example service.
+// service is a running instance of the trial service.
 type service struct{ *harness.Process }
 
 // serviceCounts are the orders that an instance has handled.
@@ -406,31 +405,28 @@ type serviceCounts struct{ received, confirmed, dropped int64 }
 
 // startService starts the only instance, with further options, and waits until it has confirmed an order.
 func (a *application) startService(t *testing.T, options ...string) *service {
-	s := a.addInstance(t, options...)
+	s := a.startInstance(t, options...)
 	harness.Must(t, a.send(t.Context(), "orders", "first", "an order of a customer"))
 	s.awaitOrders(t, serviceCounts{}, 1)
 	return s
 }
 
-func (a *application) addInstance(t *testing.T, options ...string) *service {
+func (a *application) startInstance(t *testing.T, options ...string) *service {
 	defer harness.AcquireJVMSlot()()
 
 	args := append(options, fmt.Sprint("-Dthreads=", serviceThreads), fmt.Sprint("-Dmillis=", serviceDelay.Milliseconds()),
-		serviceSource, a.nameServer)
-	s := &service{harness.Start(t, harness.Java(t, t.TempDir(), args...))}
-	s.Await("started with")
+		"-Dgroup="+serviceGroup, "-DresultTopic=confirmations",
+		"-Dcom.rocketmq.remoting.client.closeSocketIfTimeout=false") // see harness.JVMOptions
+	s := &service{harness.Start(t, harness.RemotingService.Command(t, a.nameServer, args...))}
+	s.Await(harness.TrialServiceStarted)
 	return s
 }
 
-// counts returns the last counts that the instance has printed.
-func (s *service) counts() (last serviceCounts) {
-	for line := range strings.Lines(s.Output.String()) {
-		var c serviceCounts
-		if _, err := fmt.Sscanf(line, "received %d, confirmed %d, dropped %d\n", &c.received, &c.confirmed, &c.dropped); err == nil {
-			last = c
-		}
-	}
-	return last
+// counts reads the instance's log.
+func (s *service) counts() serviceCounts {
+	log := s.Output.String()
+	count := func(outcome string) int64 { return int64(strings.Count(log, "call "+outcome+" ")) }
+	return serviceCounts{received: count("started"), confirmed: count("ok"), dropped: count("dropped")}
 }
 
 // awaitOrders waits until the instance has finished a number of orders since earlier counts, and returns the difference.

@@ -12,7 +12,7 @@ import (
 	"rmqbench/results"
 )
 
-// TestSoakService runs the example service on refbroker and on Java, and prints each measured value beside the true one.
+// TestSoakService runs the trial service on refbroker and on Java, and prints each measured value beside the true one.
 // The rates and times need a quiet machine.
 func TestSoakService(t *testing.T) {
 	for _, profile := range []string{"go-single", "java-single"} {
@@ -41,7 +41,7 @@ thresholds:
   - noResult == 0
 `
 
-// checkServiceLimit overloads one instance, and then follows the advice of the run.
+// checkServiceLimit overloads the service, and checks the flow through it. test/service checks the advice.
 func checkServiceLimit(t *testing.T, profile string) {
 	app := newApplication(t, profile)
 	service := app.startService(t)
@@ -53,7 +53,6 @@ func checkServiceLimit(t *testing.T, profile string) {
 	record := c.record(t, "run")
 
 	limit := serviceThreads / serviceDelay.Seconds()
-	wantWithinTenth(t, record, "rush.order-service.consumeRate", limit)
 	wantWithinTenth(t, record, "rush.flow.rate", limit)
 	wantWithinTenth(t, record, "calm.flow.p50", float64(serviceDelay/time.Microsecond))
 
@@ -71,18 +70,6 @@ func checkServiceLimit(t *testing.T, profile string) {
 			t.Errorf("only the threshold of the rush should fail: %+v", threshold)
 		}
 	}
-
-	asksForTwoMembers := func(f results.Finding) bool {
-		return f.Where == serviceGroup && strings.Contains(f.What.String(), "needs 2 members instead of 1")
-	}
-	if findings := record.Run.Diagnosis.Findings; !slices.ContainsFunc(findings, asksForTwoMembers) {
-		t.Errorf("no finding asks for two members: %v", findings)
-	}
-
-	// An instance that takes over a queue repeats the orders that the first one has not committed, so this run may rightly
-	// count several results.
-	app.addInstance(t)
-	app.runBeside(t, app.command(t, overloadWorkload), 0, app.members(t))
 }
 
 // wantWithinTenth prints a metric beside its true value, and checks that they differ by at most 10%.

@@ -66,7 +66,7 @@ func TestContents(t *testing.T) {
 			dir := unpack(t, platform)
 			for _, name := range []string{
 				"LICENSE", "README.md", "CHANGELOG.md", "licenses/go/LICENSE", "deploy/role.yaml",
-				"docs/start/tutorial.md", "docs/examples/service/OrderService.java",
+				"docs/start/tutorial.md", "docs/examples/service/src/main/java/example/OrderService.java",
 				"completions/rmqbench.bash", "completions/rmqbench.zsh", "completions/refbroker.fish",
 			} {
 				wantContent(t, filepath.Join(dir, name))
