@@ -3,6 +3,7 @@
 package service
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -14,6 +15,7 @@ import (
 
 	"rmqbench/internal/eventually"
 	"rmqbench/profiles"
+	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
@@ -49,8 +51,13 @@ func (p *clusterPool) get(t *testing.T, kind string, hasTwoMasters bool) *cluste
 	defer p.mu.Unlock()
 
 	if hasTwoMasters {
+		text := fmt.Appendf(nil, twoMastersProfile, kind)
+		if kind == "java" {
+			text = fmt.Appendf(text, "java: {version: %s, heap: 512m}\n", javadist.DefaultVersion)
+		}
+
 		profile := filepath.Join(t.TempDir(), "profile.yaml")
-		harness.Must(t, os.WriteFile(profile, fmt.Appendf(nil, twoMastersProfile, kind), 0o600))
+		harness.Must(t, os.WriteFile(profile, text, 0o600))
 		return startCluster(t, profile)
 	}
 
@@ -164,19 +171,22 @@ type message struct {
 	stored int64 // in Unix milliseconds
 }
 
-// readTopic returns the messages that the service subscribes to.
-func (tr *trial) readTopic() (all []message) {
-	harness.Must(tr.t, tr.cluster.admin.Messages(tr.t.Context(), tr.topic, func(r *driver.Received) {
-		if r.Tag == subscribedTag {
-			all = append(all, message{strings.Clone(r.Key), r.Stored.UnixMilli()})
-		}
-	}))
-	return all
-}
+func (tr *trial) readTopic() []message { return tr.read(tr.cluster.admin.Messages, tr.topic) }
 
-func (tr *trial) readDeadLetters() (all []message) {
-	harness.Must(tr.t, tr.cluster.admin.DeadLetters(tr.t.Context(), tr.group, func(r *driver.Received) {
-		all = append(all, message{strings.Clone(r.Key), r.Stored.UnixMilli()})
-	}))
+func (tr *trial) readDeadLetters() []message { return tr.read(tr.cluster.admin.DeadLetters, tr.group) }
+
+type messageReader func(ctx context.Context, name string, f func(*driver.Received)) error
+
+// read returns the messages that the service subscribes to. It begins again after an error, because
+// a request may time out while other trials keep the broker busy.
+func (tr *trial) read(from messageReader, name string) (all []message) {
+	eventually.NoError(tr.t, func() error {
+		all = nil
+		return from(tr.t.Context(), name, func(r *driver.Received) {
+			if r.Tag != filteredTag {
+				all = append(all, message{strings.Clone(r.Key), r.Stored.UnixMilli()})
+			}
+		})
+	})
 	return all
 }

@@ -14,6 +14,7 @@ const (
 
 	// subscribedTag is on every message, except on half of those in a scenario with a filter.
 	subscribedTag = "paid"
+	filteredTag   = "created"
 )
 
 // scenario is a service and its load. withDefaults says what a zero value stands for.

@@ -171,7 +171,7 @@ func (tr *trial) awaitService() {
 func (tr *trial) startProgram() *harness.Process {
 	tags := subscribedTag
 	if tr.hasFilter {
-		tags += ", created"
+		tags += ", " + filteredTag
 	}
 	tr.writeFile("service.yaml",
 		fmt.Appendf(nil, workloadFormat, tr.topic, tr.group, tags, loadDuration, tr.arrivals, tr.drain))
