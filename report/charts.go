@@ -130,6 +130,7 @@ func (g runReport) newCharts() []*chart.Chart {
 		g.latencyChart("end-to-end", l.Sprintf("End-to-end latency over time, intended send to consumer"), chart.Receive, g.Receive),
 		g.lagChart(),
 		g.consumptionChart(),
+		g.failuresChart(),
 		g.membersChart(),
 		g.throughputChart(),
 		g.errorsChart(),

@@ -67,6 +67,9 @@ func briefFinding(l locale.Language, f results.Finding, width int) string {
 	switch f.Cause {
 	case results.CauseFallsBehind, results.CauseConsumerThreads:
 		symptom = l.Sprintf("the group did not keep up")
+		if f.Size != nil {
+			symptom = describeSize(l, *f.Size)
+		}
 	case results.CauseEvent: // the symptom may be that of another broker
 		symptom = l.Sprintf("after its interruption, %s", symptom)
 	}
@@ -78,4 +81,21 @@ func briefFinding(l locale.Language, f results.Finding, width int) string {
 		return l.Sprintf("%s: %s", place, symptom)
 	}
 	return l.Sprintf("%s: in phase %s, %s", place, locale.Clean(f.Phase), symptom)
+}
+
+func describeSize(l locale.Language, size results.Size) string {
+	var needs []string
+	if size.Queues > 0 {
+		needs = append(needs, l.Sprintf("%d {queue|queues}", size.Queues))
+	}
+	if size.Members > 0 {
+		needs = append(needs, l.Sprintf("%d {member|members}", size.Members))
+	}
+	if size.Threads > 0 {
+		needs = append(needs, l.Sprintf("%d {thread|threads} in each member", size.Threads))
+	}
+	if size.Factor > 0 {
+		needs = append(needs, l.Sprintf("%.1f times as many threads", size.Factor))
+	}
+	return l.Sprintf("the group needs %s", l.List(needs))
 }

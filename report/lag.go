@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
@@ -53,6 +54,9 @@ func keepingUpConclusion(l locale.Language, run *results.Run) Conclusion {
 	}
 
 	consumed := Headline{Label: l.Sprintf("Consumption rate"), Value: locale.Rate(rate), Note: note, Bad: fellBehind}
+	if run.WatchedGroup(g.Name).CountsFetches {
+		consumed.Label = l.Sprintf("Fetch rate")
+	}
 	return Conclusion{Question: QuestionKeepingUp, Value: rate, Headlines: []Headline{consumed}}
 }
 
@@ -68,7 +72,7 @@ func keepingUpSection(l locale.Language, run *results.Run) *doc.Section {
 	for _, p := range run.Phases {
 		for _, g := range p.Groups {
 			isOfInterest = isOfInterest || g.Watched || g.Overload != nil
-			row := append([]any{phaseName(l, p), locale.Clean(g.Name)}, progressCells(&g)...)
+			row := append([]any{phaseName(l, p), locale.Clean(g.Name)}, progressCells(run, &g)...)
 			table.AddIf(g.Overload != nil, append(row, growthCell(&g), caughtUpCell(l, &g))...)
 		}
 	}
@@ -80,7 +84,7 @@ func keepingUpSection(l locale.Language, run *results.Run) *doc.Section {
 		ID:     "keeping-up",
 		Title:  l.Sprintf("Keeping up"),
 		Brief:  true,
-		Charts: []string{"consumption", "members"},
+		Charts: []string{"consumption", "failures", "members"},
 		Lead: []string{l.Sprintf("In/s counts the messages for a group, from any producer. The lag counts the messages that the " +
 			"group has not committed. Growth/s is the trend of those that it has not consumed.")},
 	}
@@ -89,17 +93,21 @@ func keepingUpSection(l locale.Language, run *results.Run) *doc.Section {
 	}
 	if len(run.WatchedGroups()) > 0 {
 		section.Lead = append(section.Lead, l.Sprintf("Of a watched group, the brokers know only the committed offsets. Its rates "+
-			"are taken between the moments at which these moved, and nothing shorter than the time between two commits shows."))
+			"are taken between the moments at which these moved, and nothing shorter than the time between two commits shows."),
+			l.Sprintf("A message that has failed is not consumed, and is part of the lag until its last retry."))
 	}
+	section.Lead = append(section.Lead, present.DescribeWatched(l, run)...)
 
 	return section.With(table, watchedTable(l, run))
 }
 
 // progressCells returns the inflow, the consumption rate and the highest lag of a group.
-func progressCells(g *results.GroupProgress) []any {
+func progressCells(run *results.Run, g *results.GroupProgress) []any {
 	cells := []any{doc.NoValue, doc.NoValue, doc.NoValue}
 	if g.Trend != nil {
 		cells[0] = ratePerSecond(g.Trend.Inflow)
+	}
+	if g.Trend != nil && !run.WatchedGroup(g.Name).CountsFetches {
 		cells[1] = ratePerSecond(g.Trend.Rate)
 	}
 	if g.MaxLag != nil {
@@ -138,17 +146,38 @@ func membersCell(g *results.GroupProgress) doc.Cell {
 	}
 }
 
-// watchedTable has what only watched groups have: the members that the brokers list, and the resolution of the offsets.
+func waitCell(run *results.Run, g *results.GroupProgress) doc.Cell {
+	if g.Trend == nil || g.Trend.MaxWaitMillis == nil || run.WatchedGroup(g.Name).CountsFetches {
+		return doc.NoValue
+	}
+
+	// Offsets show no shorter time than that between two reads.
+	if wait := *g.Trend.MaxWaitMillis; g.Offsets != nil && wait < g.Offsets.PollMillis {
+		return doc.Number("<"+doc.Millis(g.Offsets.PollMillis).Text, float64(wait))
+	}
+	return doc.Millis(*g.Trend.MaxWaitMillis)
+}
+
+func countCell(count *int64) doc.Cell {
+	if count == nil {
+		return doc.NoValue
+	}
+	return doc.Count(*count)
+}
+
+// watchedTable has what only watched groups have: members, waits, failures, and the resolution of the offsets.
 func watchedTable(l locale.Language, run *results.Run) doc.Table {
 	table := doc.Table{
 		Caption:     l.Sprintf("Watched groups"),
 		TextColumns: 2,
-		Head:        l.Headings("Phase", "Group", "Members", "Between commits", "Not readable"),
+		Head: l.Headings("Phase", "Group", "Members", "Max wait", "Retries", "Dead letters",
+			"Between commits", "Not readable"),
 	}
 
 	for p, g := range run.GroupsIn(results.MetricMinMembers, "", "") {
 		if reads := g.Offsets; reads != nil {
 			table.AddIf(reads.UnreadMillis > 0, phaseName(l, *p), locale.Clean(g.Name), membersCell(g),
+				waitCell(run, g), countCell(g.Failures.Retries), countCell(g.Failures.DeadLetters),
 				doc.Millis(reads.CommitMillis).If(reads.CommitMillis > 0), doc.Millis(reads.UnreadMillis).If(reads.UnreadMillis > 0))
 		}
 	}
@@ -161,10 +190,10 @@ func watchedRows(l locale.Language, run *results.Run) *doc.Table {
 		return nil
 	}
 
-	table := &doc.Table{TextColumns: 2, Head: l.Headings("Watched", "Phase", "In/s", "Consumed/s", "Max lag", "Members")}
+	table := &doc.Table{TextColumns: 2, Head: l.Headings("Watched", "Phase", "In/s", "Consumed/s", "Max lag", "Max wait", "Members")}
 	for p, g := range run.GroupsIn(results.MetricMinMembers, "", "") {
 		row := []any{tty.TruncateMiddle(locale.Clean(g.Name), 20), tty.TruncateMiddle(locale.Clean(p.Name), 14)}
-		table.AddIf(g.Overload != nil, slices.Concat(row, progressCells(g), []any{membersCell(g)})...)
+		table.AddIf(g.Overload != nil, slices.Concat(row, progressCells(run, g), []any{waitCell(run, g), membersCell(g)})...)
 	}
 	return table
 }
@@ -182,7 +211,7 @@ func (g runReport) consumptionChart() *chart.Chart {
 
 			previous[name] = now
 			if hasBefore {
-				rate := float64(now.Consumed-before.Consumed) * 1000 / float64(now.AsOfMillis-before.AsOfMillis)
+				rate := float64(max(0, now.Consumed-before.Consumed)) * 1000 / float64(now.AsOfMillis-before.AsOfMillis)
 				curves[name] = append(curves[name],
 					plotter.XY{X: max(g.From, float64(before.AsOfMillis)/1000), Y: rate},
 					plotter.XY{X: max(g.From, float64(now.AsOfMillis)/1000), Y: rate})
@@ -211,4 +240,23 @@ func (g runReport) membersChart() *chart.Chart {
 	})
 	title := g.Lang.Sprintf("Members of each watched group")
 	return g.fitChart(g.newTimeChart("members", title, chart.Receive, members...), chart.Counts)
+}
+
+// failuresChart draws the retries and the dead letters of the watched groups that had any.
+func (g runReport) failuresChart() *chart.Chart {
+	counts := func(c timeline.Column) map[string]int64 {
+		byLabel := map[string]int64{}
+		for name, point := range c.Watched {
+			for _, metric := range []string{results.MetricRetries, results.MetricDeadLetters} {
+				if n := point.Failures.Count(metric); n != nil && *n > 0 {
+					byLabel[g.Lang.Sprintf("%s: %s", name, locale.MetricPhrase(g.Lang, metric))] = *n
+				}
+			}
+		}
+		return byLabel
+	}
+
+	series := seriesByName(g, counts, func(_ timeline.Column, n int64) float64 { return float64(n) })
+	title := g.Lang.Sprintf("Retries and dead letters of each watched group, since the start")
+	return g.fitChart(g.newTimeChart("failures", title, chart.Receive, series...), chart.Counts)
 }

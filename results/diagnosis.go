@@ -35,6 +35,7 @@ type Finding struct {
 	What     i18n.Message `json:"what"` // a short statement that does not repeat Where
 	Evidence i18n.Message `json:"evidence"`
 	NextStep i18n.Message `json:"nextStep"`
+	Size     *Size        `json:"size,omitempty"` // what NextStep advises for a saturated consumer group
 }
 
 // Symptom is the way in which messages were clearly worse off than on other brokers, in calm periods, or than a threshold allows.
@@ -113,15 +114,18 @@ const (
 const (
 	CauseConsumerThreads Cause = "consumerThreads"
 	CauseSlowMember      Cause = "slowMember"
-	CauseIdleMembers     Cause = "idleMembers" // there are more members than queues
-	CauseFallsBehind     Cause = "fallsBehind" // an application's group consumes less than arrives
+	CauseIdleMembers     Cause = "idleMembers"     // there are more members than queues
+	CauseFallsBehind     Cause = "fallsBehind"     // an application's group consumes less than arrives
+	CauseFailingHandlers Cause = "failingHandlers" // of an application's group
+	CauseMemberLeft      Cause = "memberLeft"      // an application's group has lost a member
 	CauseGenerator       Cause = "generator"
 )
 
 // IsInLoad reports whether the cause lies in the workload, the application or the generator, rather than in the cluster.
 func (c Cause) IsInLoad() bool {
 	switch c {
-	case CauseHotQueue, CauseConsumerThreads, CauseSlowMember, CauseIdleMembers, CauseFallsBehind, CauseGenerator:
+	case CauseHotQueue, CauseConsumerThreads, CauseSlowMember, CauseIdleMembers, CauseFallsBehind, CauseFailingHandlers,
+		CauseMemberLeft, CauseGenerator:
 		return true
 	}
 	return false
@@ -158,3 +162,12 @@ const (
 	StageConsumer    Stage = "consumer" // fetched, and waiting for a thread
 	StageProcessing  Stage = "processing"
 )
+
+// Size is what a consumer group needs to keep up. What can stay as it is, is absent.
+type Size struct {
+	Members int `json:"members,omitempty"`
+	Threads int `json:"threads,omitempty"` // of each member
+	Queues  int `json:"queues,omitempty"`  // of its topic, on all brokers together
+	// Factor multiplies the threads of all members together, if their number is not known.
+	Factor float64 `json:"factor,omitempty"`
+}

@@ -25,15 +25,19 @@ type GroupProgress struct {
 	Overload *Overload    `json:"overload,omitempty"` // absent unless the group fell behind
 	Members  *MemberRange `json:"members,omitempty"`  // of a watched group; absent if the brokers do not list its members
 	Offsets  *OffsetReads `json:"offsets,omitempty"`
+	Failures Failures     `json:"failures,omitzero"` // of a watched group
 }
 
 // Trend describes the backlog of a group, from the start of a phase on.
 type Trend struct {
 	Millis     int64   `json:"millis"` // the part of the phase for which the backlog is known
 	Inflow     float64 `json:"inflow"` // messages that became due for the group, from any producer
-	Rate       float64 `json:"rate"`   // messages that the group consumed
+	Rate       float64 `json:"rate"`   // messages that the group consumed; of a watched group, without failures
 	MaxBacklog int64   `json:"maxBacklog"`
 	Growth     *Growth `json:"growth,omitempty"` // absent if the phase was too short
+	// MaxWaitMillis is the longest time from the arrival of a message until a watched group had processed it, if
+	// messages are served in order.
+	MaxWaitMillis *int64 `json:"maxWaitMillis,omitempty"`
 }
 
 // GrowthShare is the share of the arriving messages by which a backlog may grow without counting as growing. Near the limit a
@@ -65,6 +69,8 @@ type Overload struct {
 	Rate       float64 `json:"rate"`       // what the group managed
 	// QueuesBehind counts the queues with a backlog at the end. Only offsets show it.
 	QueuesBehind int `json:"queuesBehind,omitempty"`
+	// BestRate is the highest rate that a watched group kept up outside the overload, with no more members.
+	BestRate float64 `json:"bestRate,omitempty"`
 }
 
 // minLastingOverload is how long an overload must last to be worth a report, if the group has recovered from it in its phase.
@@ -111,6 +117,7 @@ type WatchPoint struct {
 	// Rate is the latest consumption rate, or absent. CommitMillis is how long the offsets last took to move, or 0.
 	Rate         *float64 `json:"rate,omitempty"`
 	CommitMillis int64    `json:"commit,omitempty"`
+	Failures     Failures `json:"failures,omitzero"` // since the start of the load
 }
 
 // The metrics of the scope OfGroups.
@@ -118,9 +125,13 @@ const (
 	MetricMaxLag      = "lag.max"
 	MetricLagGrowth   = "lag.growth"
 	MetricConsumeRate = "consumeRate"
+	MetricMaxWait     = "wait.max"
 	MetricMinMembers  = "members.min"
 	MetricMaxMembers  = "members.max"
 )
+
+// watchedMetrics lists the metrics with the trait OfWatched.
+var watchedMetrics = append([]string{MetricConsumeRate, MetricMaxWait, MetricMinMembers, MetricMaxMembers}, FailureCounts...)
 
 // Group returns the progress of a consumer group, or nil.
 func (p *Phase) Group(name string) *GroupProgress {
@@ -173,15 +184,15 @@ func (p *Phase) CatchUpOf(group string) (catchUp *CatchUp, transitMillis int64) 
 }
 
 // GroupsIn yields the progress that a metric covers: of one group or of all (""), and in one phase or in the whole run (""). The
-// whole run has no warm-ups. Except for the highest lag and the members, it has only the phases that offer load.
+// whole run has no warm-ups, except for the run's own dead letters. For rates, it has only the phases that offer load.
 func (r *Run) GroupsIn(metric, phase, group string) iter.Seq2[*Phase, *GroupProgress] {
 	needsLoad := (metric == MetricLagGrowth || metric == MetricConsumeRate) && !r.Ledger.ConsumesOnly
-	needsWatched := metric == MetricConsumeRate || metric == MetricMinMembers || metric == MetricMaxMembers
+	needsWatched := slices.Contains(watchedMetrics, metric)
 	coversPhase := func(p *Phase) bool {
 		if phase != "" {
 			return p.Name == phase
 		}
-		return !p.Warmup && (!needsLoad || p.offersLoad())
+		return (!p.Warmup || metric == MetricOwnDeadLetters) && (!needsLoad || p.offersLoad())
 	}
 
 	return func(yield func(*Phase, *GroupProgress) bool) {

@@ -46,6 +46,8 @@ type Run struct {
 	// down. It is empty if all of them served, and absent if that is not known.
 	Unrecovered []string `json:"unrecovered,omitzero"`
 
+	Watched []WatchedGroup `json:"watched,omitempty"` // the application's groups; absent if the run was killed
+
 	Diagnosis Diagnosis `json:"diagnosis,omitzero"`
 	// Search is set if the run has looked for the highest rate, as those of `rmqbench capacity` do.
 	Search *Search `json:"search,omitempty"`
@@ -352,8 +354,8 @@ type Priority struct {
 // Event is an event of the workload, such as a change of members, or a change of the route that the run observed.
 type Event struct {
 	AtMillis int64 `json:"atMillis"`
-	// What is members, processing, fail, rewind, pause, churn or a fault. Observed events are master, route, down, up
-	// and version.
+	// What is members, processing, fail, rewind, pause, churn or a fault. Observed events are master, route, down, up,
+	// version, left and joined.
 	What       string `json:"what"`
 	Group      string `json:"group"`
 	Target     string `json:"target"`

@@ -247,7 +247,7 @@ func queryFirstBroker[T any](c *invocation, topic string, query func(addr string
 
 // routeTopic returns the topic whose route locates topic. A light queue has no route, so -c names one.
 func (c *invocation) routeTopic(topic string) string {
-	if strings.HasPrefix(topic, protocol.PrefixLMQ) || topic == protocol.PrefixSystemTopic+"wheel_timer" {
+	if strings.HasPrefix(topic, protocol.PrefixLMQ) || topic == protocol.TopicTimer {
 		return c.valueOr("c", topic)
 	}
 	return topic

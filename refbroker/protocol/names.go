@@ -9,6 +9,7 @@ import (
 const (
 	TopicAutoCreate  = "TBW102" // the template of topics that do not exist
 	TopicSchedule    = "SCHEDULE_TOPIC_XXXX"
+	TopicTimer       = "rmq_sys_wheel_timer"
 	TopicBenchmark   = "BenchmarkTest"
 	TopicHalf        = "RMQ_SYS_TRANS_HALF_TOPIC"
 	TopicOpHalf      = "RMQ_SYS_TRANS_OP_HALF_TOPIC"
@@ -22,9 +23,10 @@ const (
 // Prefixes and suffixes of topics and groups with a special meaning for brokers
 // (RocketMQ's MixAll).
 const (
-	PrefixRetry       = "%RETRY%" // then a group: messages to be delivered to it again
-	PrefixDLQ         = "%DLQ%"   // then a group: its dead letters
-	PrefixLMQ         = "%LMQ%"   // light queues, whose records belong to another topic
+	PrefixRetry       = "%RETRY%"             // then a group: messages to be delivered to it again
+	PrefixDLQ         = "%DLQ%"               // then a group: its dead letters
+	PrefixReviveLog   = "rmq_sys_REVIVE_LOG_" // precedes the name of the cluster
+	PrefixLMQ         = "%LMQ%"               // light queues, whose records belong to another topic
 	PrefixSystemTopic = "rmq_sys_"
 	PrefixTraces      = "rmq_sys_TRACE_DATA_"         // then a region: traces of clients in the cloud
 	PrefixMembers     = "rmq_sys_SYNC_BROKER_MEMBER_" // then a broker name: the brokers of that name

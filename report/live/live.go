@@ -348,7 +348,9 @@ func watchLines(s results.Snapshot, l locale.Language) (lines []string) {
 		}
 
 		line := l.Sprintf("%s consumed %s, members %s", locale.Clean(name), rate, lagText(l, int64(group.Members)))
-		if group.CommitMillis > 0 {
+		if failed := group.Failures.Failed; failed > 0 {
+			line += l.Sprintf(", %s failed", locale.Count(failed))
+		} else if group.CommitMillis > 0 {
 			line += l.Sprintf(", commits %s apart", locale.Micros(1000*group.CommitMillis))
 		}
 		lines = append(lines, padLabel(l.Sprintf("watch"))+line)

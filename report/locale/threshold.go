@@ -2,6 +2,7 @@ package locale
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"rmqbench/internal/i18n"
@@ -36,6 +37,8 @@ func ThresholdName(l Language, t results.Threshold) string {
 		return Clean(t.Expression)
 	case c.metric == results.MetricUnrecovered:
 		return l.Sprintf("all brokers serve at the end")
+	case metricSuffix(c.metric) == results.MetricOwnDeadLetters:
+		return l.Sprintf("no dead letters in %s", strings.TrimSuffix(c.metric, "."+results.MetricOwnDeadLetters))
 	case c.metric == "send.errorRate":
 		return l.Sprintf("at most %s of the sends fail", c.limit)
 	case c.operator == ">":
@@ -123,9 +126,11 @@ func describeMeasured(l Language, metric string, actual i18n.Message) string {
 		return l.Sprintf("Outside the faults, %s of the sends were not acknowledged.", value)
 	case metric == "send.errorRate" && actual.Code == "":
 		return l.Sprintf("%s of the sends were not acknowledged.", value)
+	case suffix == results.MetricOwnDeadLetters:
+		return l.Sprintf("%s of the run's messages went to a dead letter queue.", value)
 	case def.Scope == results.OfLedger && suffix != metric:
 		return l.Sprintf("Consumer group %s: %s", strings.TrimSuffix(metric, "."+suffix), DescribeCount(l, suffix, value))
-	case def.Unit == "" && def.Scope != results.OfGroups:
+	case def.Unit == "" && def.Scope != results.OfGroups, slices.Contains(results.FailureCounts, suffix):
 		return DescribeCount(l, metric, value)
 	}
 	return l.Sprintf("The %s was %s.", MetricPhrase(l, metric), value)

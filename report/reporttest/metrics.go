@@ -18,13 +18,15 @@ func WithEveryMetric(t *testing.T, profile string, minute int) *results.Record {
 	n := new(int64(3))
 	r.Phases[2].CatchUp = &results.CatchUp{Millis: 1500, Rate: 400}
 	r.Phases[2].Groups = []results.GroupProgress{{
-		Name:    "shipping",
-		Watched: true,
-		MaxLag:  n,
-		Trend:   &results.Trend{Millis: 1000, Inflow: 500, Rate: 400, Growth: &results.Growth{Rate: 100, AtLeast: 90}},
-		Members: &results.MemberRange{Min: 2, Max: 3},
-		Offsets: &results.OffsetReads{Queues: 8, PollMillis: 200},
+		Name:     "shipping",
+		Watched:  true,
+		MaxLag:   n,
+		Trend:    &results.Trend{Millis: 1000, Inflow: 500, Rate: 400, Growth: &results.Growth{Rate: 100, AtLeast: 90}},
+		Failures: results.Failures{Retries: n, DeadLetters: n, OwnDeadLetters: n},
+		Members:  &results.MemberRange{Min: 2, Max: 3},
+		Offsets:  &results.OffsetReads{Queues: 8, PollMillis: 200},
 	}}
+	r.Phases[2].Groups[0].Trend.MaxWaitMillis = n
 	r.Replication = []results.Replication{{Samples: 1, P50: n, P99: n, Max: 9, CaughtUp: &results.CaughtUp{Millis: 7}}}
 	r.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{"server": 1, "read": 2, "client": 3, "consume": 4}}}
 	r.Faults[0].Ranges = map[string]results.OutageRange{

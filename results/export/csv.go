@@ -236,6 +236,11 @@ func watchReadings(p *results.Point) (all []reading) {
 		if watched.Members >= 0 {
 			all = append(all, reading{"", group, "members", float64(watched.Members), "count"})
 		}
+		for _, metric := range results.FailureCounts {
+			if n := watched.Failures.Count(metric); n != nil {
+				all = append(all, reading{"", group, metric, float64(*n), "count"})
+			}
+		}
 	}
 	return all
 }

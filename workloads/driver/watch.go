@@ -1,6 +1,11 @@
 package driver
 
-import "context"
+import (
+	"context"
+	"time"
+
+	"rmqbench/results"
+)
 
 // GroupWatcher is an Admin that observes the consumer groups of others. It only reads: it never joins a group, moves an offset,
 // or makes a broker create anything. A plan that watches a group needs it.
@@ -11,6 +16,34 @@ type GroupWatcher interface {
 	GroupOffsets(ctx context.Context, group, topic string) (map[Queue]Position, error)
 	// CountMembers returns how many members of a group the brokers of a topic know.
 	CountMembers(ctx context.Context, group, topic string) (int, error)
+	// ConsumerStatus asks some members of a group how they consume a topic. It is zero if the brokers list none.
+	ConsumerStatus(ctx context.Context, group, topic string) (results.ConsumerStatus, error)
+	// Follow returns a follower of a group in some topics. isOwn recognizes the run's messages, and is nil if it sends none.
+	Follow(group string, topics []string, isOwn func(*Received) bool) GroupFollower
+}
+
+// GroupFollower finds out what becomes of the messages that a group's offsets have passed. It is not safe for concurrent use.
+type GroupFollower interface {
+	// Read returns the counts since its first success. positions are the result of GroupOffsets from just before. Read
+	// lowers their committed offsets by the messages that were popped, and neither acknowledged nor rejected. After an
+	// error, the next call makes up for it. What the brokers refuse to show is no error.
+	Read(ctx context.Context, kind results.ConsumerKind, positions TopicPositions) (Attempts, error)
+}
+
+// TopicPositions has the positions of a group by topic.
+type TopicPositions map[string]map[Queue]Position
+
+// Attempts counts the messages that a group did not process at the first attempt.
+type Attempts struct {
+	results.Failures
+	// Of the Failed messages, Retrying still wait, Discarded are dead letters, and the rest were processed.
+	Retrying, Discarded int64
+	OwnRetrying         *int64 // of Retrying, the run's own; nil if that is not known
+
+	HasPopped     bool
+	FailureDelay  time.Duration // how late a failure may show
+	CountsFetches bool          // see results.WatchedGroup
+	Unreadable    []string      // likewise
 }
 
 // GroupInfo is what the brokers of a topic know about a consumer group. What the user may not read is left empty.

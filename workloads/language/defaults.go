@@ -63,6 +63,26 @@ func (d *decoder) addDefaultThresholds() {
 			addDefaultCount(p, metric)
 		}
 	}
+	for _, group := range p.Watched {
+		addDefaultDeadLetters(p, group)
+	}
+}
+
+// addDefaultDeadLetters appends the default check on a watched group that gets messages of the run.
+func addDefaultDeadLetters(p *workloads.Plan, group workloads.WatchedGroup) {
+	sendsToGroup := func(g workloads.Producer) bool { return g.Topic == group.Topic }
+	replaces := func(t workloads.Threshold) bool {
+		return t.ReplacesDefault && limitsDeadLetters(t) && (t.Group == "" || t.Group == group.Name)
+	}
+
+	if slices.ContainsFunc(p.Producers, sendsToGroup) && !slices.ContainsFunc(p.Thresholds, replaces) {
+		const metric = results.MetricOwnDeadLetters
+		addDefault(p, workloads.Threshold{Text: group.Name + "." + metric + " == 0", Group: group.Name, Metric: metric, Cmp: "=="})
+	}
+}
+
+func limitsDeadLetters(t workloads.Threshold) bool {
+	return t.Metric == results.MetricDeadLetters || t.Metric == results.MetricOwnDeadLetters
 }
 
 // addDefaultConsumption keeps an observation from passing if a watched group has consumed nothing.
@@ -140,7 +160,7 @@ func defaultLimit(t workloads.Threshold) (limit float64, ok bool) {
 	if t.Metric == "errorRate" && (t.Op == results.OpSend || t.Op == results.OpReply) {
 		return workloads.DefaultErrorRate, true
 	}
-	return 0, slices.Contains(defaultCounts, t.Metric)
+	return 0, slices.Contains(defaultCounts, t.Metric) || limitsDeadLetters(t)
 }
 
 func (o *object) readReplacesDefault(t *workloads.Threshold) {
@@ -156,6 +176,7 @@ func (d *decoder) noteLooserThresholds() {
 	for _, t := range d.plan.Thresholds {
 		limit, hasDefault := defaultLimit(t)
 		isLooser := t.Value > limit && (t.Cmp == "<" || t.Cmp == "<=")
+		hasDefault = hasDefault && (!limitsDeadLetters(t) || d.plan.LoadsApplication())
 		if hasDefault && isLooser && !t.ReplacesDefault && t.Window == 0 {
 			d.plan.Notes = append(d.plan.Notes, i18n.Sprintf("%s is looser than a default check, which still applies; "+
 				"to loosen that check, write `{threshold: %s, replacesDefault: true}`", quote(t.Text), t.Text))

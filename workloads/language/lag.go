@@ -89,7 +89,7 @@ func explainMissingProgress(p *workloads.Plan, t workloads.Threshold) (message, 
 	case coversWatched:
 	case t.Def().Has(results.OfWatched):
 		return i18n.Sprintf("%s applies to the groups in `watch`", quote(t.Metric)),
-			i18n.Sprintf("for the run's own groups, use `receive.rate`; their members are those of the workload")
+			i18n.Sprintf("for the run's own groups, use `receive.rate`, `receive.max`, `retried` or `dead`")
 	case len(p.Consumers) == 0:
 		return i18n.Sprintf("%s needs a consumer group, and there is none", quote(t.Text)),
 			i18n.Sprintf("add `consumers`, or leave out the threshold")

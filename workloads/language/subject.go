@@ -335,7 +335,8 @@ func (s *subject) checkGroup() bool {
 
 	if slices.Contains(d.watchedNames(), t.Group) {
 		return s.reportPart(t.Group, i18n.Sprintf("the run only watches %s, and does not see its messages", quote(t.Group)),
-			i18n.Sprintf("limit its `lag.max`, `lag.growth`, `consumeRate`, `members.min` or `catchUp`"))
+			i18n.Sprintf("limit its `lag.max`, `lag.growth`, `wait.max`, `consumeRate`, `retries`, `deadLetters`, "+
+				"`members.min` or `catchUp`"))
 	}
 	if s.isGroup(t.Group) {
 		kind := i18n.Sprintf("consumer group")

@@ -54,7 +54,7 @@ import (
 )
 
 // Topic is the topic in whose queue 0 timer messages wait.
-const Topic = "rmq_sys_wheel_timer"
+const Topic = protocol.TopicTimer
 
 // Store is the part of a message store that the timer uses; see store.Store for the methods.
 type Store interface {

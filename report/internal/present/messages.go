@@ -173,10 +173,15 @@ func countRepeats(l locale.Language, runs []*results.Run) (all tally, causes []s
 
 // WriteMessages writes the counts of some runs, for the section "Messages" of a summary.
 func WriteMessages(w *doc.TextWriter, indent string, runs ...*results.Run) {
-	if !slices.ContainsFunc(runs, func(run *results.Run) bool { return run.Ledger.Sent > 0 || run.Ledger.ConsumesOnly }) {
-		return
+	if slices.ContainsFunc(runs, func(run *results.Run) bool { return run.Ledger.Sent > 0 || run.Ledger.ConsumesOnly }) {
+		writeLedger(w, indent, runs)
 	}
+	for _, line := range DescribeWatched(w.Options.Lang, runs...) {
+		w.Paragraph(line, indent)
+	}
+}
 
+func writeLedger(w *doc.TextWriter, indent string, runs []*results.Run) {
 	style := ""
 	if slices.ContainsFunc(runs, func(run *results.Run) bool { return len(run.Violations()) > 0 }) {
 		style = tty.Bad

@@ -285,6 +285,13 @@ func (a *Admin) readQueue(
 // pullMessages requests up to n messages, without long polling or a commit. An empty response with a next offset is not an error.
 func (a *Admin) pullMessages(
 	ctx context.Context, group string, q routedQueue, at int64, n int32,
+) (protocol.PullMessageResponseHeader, *protocol.Command, error) {
+	return a.pullTagged(ctx, group, q, at, n, "*")
+}
+
+// pullTagged is pullMessages for the messages that match a tag expression.
+func (a *Admin) pullTagged(
+	ctx context.Context, group string, q routedQueue, at int64, n int32, tags string,
 ) (h protocol.PullMessageResponseHeader, _ *protocol.Command, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
@@ -297,7 +304,7 @@ func (a *Admin) pullMessages(
 			QueueOffset:    at,
 			MaxMsgNums:     n,
 			SysFlag:        protocol.PullSubscription,
-			Subscription:   "*",
+			Subscription:   tags,
 			ExpressionType: protocol.ExpressionTag,
 			BrokerName:     q.BrokerName,
 		}})

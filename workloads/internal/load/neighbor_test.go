@@ -28,6 +28,18 @@ func (*troubledNeighbor) InspectGroup(context.Context, string, string) (driver.G
 
 func (*troubledNeighbor) CountMembers(context.Context, string, string) (int, error) { return 1, nil }
 
+func (*troubledNeighbor) ConsumerStatus(context.Context, string, string) (results.ConsumerStatus, error) {
+	return results.ConsumerStatus{}, nil
+}
+
+func (n *troubledNeighbor) Follow(string, []string, func(*driver.Received) bool) driver.GroupFollower {
+	return n
+}
+
+func (*troubledNeighbor) Read(context.Context, results.ConsumerKind, driver.TopicPositions) (driver.Attempts, error) {
+	return driver.Attempts{}, nil
+}
+
 func (n *troubledNeighbor) GroupOffsets(context.Context, string, string) (map[driver.Queue]driver.Position, error) {
 	if n.from.IsZero() {
 		n.from = time.Now().Add(troubleAfter)

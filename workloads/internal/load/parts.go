@@ -72,7 +72,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators collect.Fleet) *coo
 		co.backlogs = &observe.BacklogReader{Layout: l, Clock: clk, Groups: co.groups, Collector: co.collector}
 	}
 
-	co.offsets = observe.NewOffsetWatcher(admin.watcher, l, clk, co.collector, co.end, cfg.StartCaughtUp)
+	co.offsets = observe.NewOffsetWatcher(admin.watcher, l, clk, co.collector, co.events, co.end, cfg.StartCaughtUp)
 	co.faultMonitor = drive.NewFaultMonitor(admin.prober, l, clk, cfg.Nodes, generators, co.live)
 	co.replicas = &drive.ReplicaWaiter{
 		Injector: cfg.Faults,

@@ -9,8 +9,7 @@ import (
 
 const (
 	// TopicTimer is the topic in which timer messages wait.
-	TopicTimer      = timer.Topic
-	prefixReviveLog = "rmq_sys_REVIVE_LOG_"
+	TopicTimer = timer.Topic
 )
 
 // DefaultGroups exist on every broker.

@@ -65,7 +65,7 @@ func newTopics(fs vfs.FS, cfg func() *config.Config, log *slog.Logger, changed f
 		path:     filepath.Join(cfg().ConfigDir(), "topics.json"),
 		cfg:      cfg,
 		onChange: changed,
-		revive:   prefixReviveLog + cfg().BrokerClusterName,
+		revive:   protocol.PrefixReviveLog + cfg().BrokerClusterName,
 		log:      log,
 		table:    map[string]*Topic{},
 		system:   map[string]bool{},

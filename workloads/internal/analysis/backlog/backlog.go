@@ -18,6 +18,7 @@ func Describe(phase *results.Phase, curves []history.GroupCurve) {
 		if group := phase.Group(curve.Group); group != nil && curve.Phase == phase.Name {
 			DescribeGroup(group, curve)
 			withdrawCatchUp(phase, group)
+			describeWatched(group, curve.Samples, joinPhases(curves, curve.Group))
 		}
 	}
 }
@@ -72,4 +73,57 @@ func withEarlierArrivals(samples history.Curve) history.Curve {
 
 	age := time.Duration(first.Backlog / inflow * float64(time.Second))
 	return slices.Concat(history.Curve{{At: first.At - age, Arrived: first.Arrived - first.Backlog}}, samples)
+}
+
+// sustainedTime is how long a group must keep a rate to have shown that it manages it: two of Java's commit intervals.
+const sustainedTime = 10 * time.Second
+
+// joinPhases returns the curve of a group through all phases.
+func joinPhases(curves []history.GroupCurve, group string) (whole history.Curve) {
+	for _, curve := range curves {
+		if curve.Group == group {
+			whole = append(whole, curve.Samples...)
+		}
+	}
+	return whole
+}
+
+// describeWatched sets what takes the whole run of a watched group to know: a message may have waited
+// since an earlier phase, and another phase may show that the group can be faster.
+func describeWatched(group *results.GroupProgress, samples, whole history.Curve) {
+	if !group.Watched || group.Trend == nil || len(samples) < 2 {
+		return
+	}
+
+	var longest time.Duration
+	arrivals := withEarlierArrivals(whole)
+	for _, s := range samples {
+		if s.Backlog >= 1 {
+			longest = max(longest, arrivals.Wait(s))
+		}
+	}
+	group.Trend.MaxWaitMillis = new(longest.Milliseconds())
+
+	if overload := group.Overload; overload != nil {
+		from := samples[0].At + time.Duration(overload.FromMillis)*time.Millisecond
+		to := from + time.Duration(overload.Millis)*time.Millisecond
+		before := whole[:whole.IndexAt(from)+1]
+		after := samples[samples.IndexAt(to):]
+		overload.BestRate = max(bestRate(before, overload.Members), bestRate(after, overload.Members))
+	}
+}
+
+// bestRate returns the highest consumption rate over sustainedTime with at most a number of members, or 0.
+// Half that time has to do for a shorter curve.
+func bestRate(samples history.Curve, members int) (best float64) {
+	length := max(sustainedTime/2, min(sustainedTime, samples.Length()))
+	hasMore := func(s history.Sample) bool { return s.Members > members }
+
+	for i, first := range samples {
+		window := samples[i : samples.IndexAt(first.At+length)+1]
+		if window.Length() >= length && !slices.ContainsFunc(window, hasMore) {
+			best = max(best, fitRate(window))
+		}
+	}
+	return best
 }

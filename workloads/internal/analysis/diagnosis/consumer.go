@@ -55,7 +55,7 @@ func (p *phaseEvidence) consumerFindings() (all []candidate) {
 		}
 	}
 
-	return append(all, p.watchFindings()...)
+	return append(all, watchFindings(p.run.Run, p.Phase)...)
 }
 
 // waitAfterAck returns the sum of the times from the acknowledgement to the handler.

@@ -8,20 +8,18 @@ import (
 	"rmqbench/results"
 )
 
-const (
-	// slowdownFactor is how much faster than in an overload a group must have been in its phase, to have only slowed down.
-	slowdownFactor = 1.2
-	// stoppedShare is the share of the inflow below which a group counts as not consuming.
-	stoppedShare = 0.01
-)
-
 // overloadedGroup is a group that has fallen behind in a phase.
 type overloadedGroup struct {
 	*results.Overload
 	name string
 	// queues is the number of queues if each goes to one member, and 0 if any member can read any queue.
 	queues int
+	// margin is the share by which the group may be slower than was measured.
+	margin float64
 }
+
+// demand returns the rate for which the group has to be sized.
+func (g overloadedGroup) demand() float64 { return g.PeakInflow * (1 + g.margin) }
 
 // overloadOf returns the overload of a group, or nil if it had none that is worth a finding. progress may be nil.
 func overloadOf(progress *results.GroupProgress) *results.Overload {
@@ -31,75 +29,20 @@ func overloadOf(progress *results.GroupProgress) *results.Overload {
 	return progress.Overload
 }
 
-// watchFindings explains the overloads of the application's groups, of which only the offsets are known.
-func (p *phaseEvidence) watchFindings() (all []candidate) {
-	for i := range p.Groups {
-		progress := &p.Groups[i]
-		overload := overloadOf(progress)
-		if !progress.Watched || overload == nil {
-			continue
-		}
-
-		g := overloadedGroup{Overload: overload, name: progress.Name}
-		if !progress.Offsets.Pops {
-			g.queues = progress.Offsets.Queues
-		}
-
-		finding := g.explainWatched(progress)
-		finding.Symptom = results.SymptomSlowDelivery
-		if commit := progress.Offsets.CommitMillis; commit > 0 {
-			finding.Evidence = finding.Evidence.And(i18n.Sprintf("in this phase, its commits were up to %s apart", formatMillis(commit)))
-		}
-
-		// The area under the backlog is the time that the messages have waited.
-		impact := float64(overload.Rise) * float64(overload.Millis) * millisecond / 2
-		all = append(all, candidate{Finding: finding, impact: impact})
-	}
-	return all
-}
-
-func (g overloadedGroup) explainWatched(progress *results.GroupProgress) results.Finding {
-	finding := func(evidence, next i18n.Message) results.Finding {
-		return newFinding(results.CauseFallsBehind, g.name, g.describeOnset(), evidence.And(g.describeRise()), next)
-	}
-	hasSameMembers := progress.Members == nil || progress.Members.Min == progress.Members.Max
-
-	switch {
-	case g.Members == 0:
-		return finding(i18n.Sprintf("it has no members"), i18n.Sprintf("start the application, or find out why it has left the group"))
-	case g.Rate < stoppedShare*g.Inflow:
-		return finding(i18n.Sprintf("its offsets hardly move"),
-			i18n.Sprintf("look for a handler that hangs: an offset never moves past an unfinished message"))
-	case !g.Open && hasSameMembers && progress.Trend.Rate > slowdownFactor*g.Rate:
-		return finding(i18n.Sprintf("it slows down to %s, and recovers", i18n.Rate(g.Rate)),
-			i18n.Sprintf("look for a pause of the application, or of what its handlers call"))
-	case g.Members < 0:
-		return finding(i18n.Sprintf("it manages %s", i18n.Rate(g.Rate)),
-			i18n.Sprintf("give it %.1f times as many members; the brokers do not list how many it has", g.PeakInflow/g.Rate))
-	case g.queues > 0 && g.QueuesBehind < g.queuesOfBusiestMembers():
-		return finding(i18n.Sprintf("only %d of its %d {queue|queues} {1:has|have} a backlog", g.QueuesBehind, g.queues),
-			i18n.Sprintf("look for a hot key, a slow member or a message that hangs; more members do not help a single queue"))
-	}
-
-	sized := g.explainMembers(results.CauseFallsBehind)
-	if g.queues > 0 {
-		sized.NextStep = sized.NextStep.And(i18n.Sprintf("if it consumes in order, only more queues help"))
-	}
-	return sized
-}
-
 // explainMembers says how many members the group needs, if each is as fast as those that it had.
 func (g overloadedGroup) explainMembers(cause results.Cause) results.Finding {
 	each := g.ratePerMember()
-	needed := max(g.activeMembers()+1, int(math.Ceil(g.PeakInflow/each)))
+	needed := max(g.activeMembers()+1, int(math.Ceil(g.demand()/each)))
 	evidence := g.describeLimit().And(g.describeRise())
 	needsMembers := func(members int, next i18n.Message) results.Finding {
 		what := i18n.Sprintf("%s, and needs %d {member|members} instead of %d", g.describeOnset(), members, g.Members)
-		return newFinding(cause, g.name, what, evidence, next)
+		finding := newFinding(cause, g.name, what, evidence, next)
+		finding.Size = &results.Size{Members: members}
+		return finding
 	}
 
 	// The member with the most queues decides whether the group keeps up.
-	queuesPerMember := int(each / g.PeakInflow * float64(g.queues))
+	queuesPerMember := int(each / g.demand() * float64(g.queues))
 	switch balanced := divideUp(g.queues, max(1, queuesPerMember)); {
 	case g.queues == 0, queuesPerMember > 0 && balanced <= needed:
 		return needsMembers(needed,
@@ -111,17 +54,25 @@ func (g overloadedGroup) explainMembers(cause results.Cause) results.Finding {
 	}
 
 	what := i18n.Sprintf("%s, and needs %d {queue|queues} instead of %d", g.describeOnset(), needed, g.queues)
-	return newFinding(cause, g.name, what, evidence,
+	finding := newFinding(cause, g.name, what, evidence,
 		i18n.Sprintf("give its topic %d {queue|queues} and run one member for each, or give the members more threads", needed))
+	finding.Size = &results.Size{Members: needed, Queues: needed}
+	return finding
 }
 
 // explainQueues says how many queues a group needs that gives each of them one thread.
 func (g overloadedGroup) explainQueues(cause results.Cause) results.Finding {
-	needed := max(g.queues+1, int(math.Ceil(float64(g.queues)*g.PeakInflow/g.Rate)))
-	return newFinding(cause, g.name,
+	needed := max(g.queues+1, int(math.Ceil(float64(g.queues)*g.demand()/g.Rate)))
+	evidence := i18n.Sprintf("it manages %s with one thread for each queue", i18n.Rate(g.Rate)).And(g.describeRise())
+	return g.needsQueues(cause, needed, evidence)
+}
+
+func (g overloadedGroup) needsQueues(cause results.Cause, needed int, evidence i18n.Message) results.Finding {
+	finding := newFinding(cause, g.name,
 		i18n.Sprintf("%s, and needs %d {queue|queues} instead of %d to consume in order", g.describeOnset(), needed, g.queues),
-		i18n.Sprintf("it manages %s with one thread for each queue", i18n.Rate(g.Rate)).And(g.describeRise()),
-		i18n.Sprintf("give its topic %d {queue|queues}; more members do not help", needed))
+		evidence, i18n.Sprintf("give its topic %d {queue|queues}; more members do not help", needed))
+	finding.Size = &results.Size{Queues: needed}
+	return finding
 }
 
 // activeMembers returns how many members have a queue.
@@ -174,7 +125,7 @@ func (g overloadedGroup) describeOnset() i18n.Message {
 }
 
 func (g overloadedGroup) describeLimit() i18n.Message {
-	if g.Members == 1 {
+	if g.Members <= 1 {
 		return i18n.Sprintf("it manages %s", i18n.Rate(g.Rate))
 	}
 	return i18n.Sprintf("it manages %s, and a busy member %s", i18n.Rate(g.Rate), i18n.Rate(g.ratePerMember()))

@@ -18,7 +18,7 @@ func survivesInterruption(threshold workloads.Threshold, value float64) bool {
 	isOfOutage := strings.HasPrefix(threshold.Metric, "outage.")
 	hasEnded := (isOfOutage || threshold.Fault != "") && !math.IsInf(value, 1)
 
-	isCount := threshold.Def().Scope == results.OfLedger || threshold.Metric == results.MetricUnrecovered
+	isCount := threshold.Def().Scope == results.OfLedger || threshold.Metric == results.MetricUnrecovered || isOfFailures(threshold)
 	return (isCount || hasEnded) && value >= threshold.Value && !threshold.Holds(math.Inf(1))
 }
 
@@ -56,8 +56,8 @@ func (r *review) survivesDisturbance(threshold workloads.Threshold, value float6
 	case threshold.Metric == results.KindEarly:
 		// Only a step of the clock can make a punctual message look early.
 		return !slices.ContainsFunc(r.Generators, func(g history.GeneratorHealth) bool { return g.ClockStep != 0 })
-	case slices.Contains(results.ViolationCounts, threshold.Metric):
-		// No disturbance of a generator makes the target lose, repeat or change a message.
+	case slices.Contains(results.ViolationCounts, threshold.Metric), isOfFailures(threshold):
+		// No disturbance of a generator makes the target lose, repeat, change or reject a message.
 		return true
 	case len(r.GeneratorFaults) > 0:
 		// A generator without files or ports may have caused any of the rest.

@@ -10,7 +10,7 @@
 //
 //  1. It finds out which brokers serve at the end (serving.go).
 //  2. It looks for disturbances, which make the run invalid: a late generator, or a machine that interfered (machine.go).
-//  3. It evaluates each threshold (this file, lag.go), and asks whether the generator explains a
+//  3. It evaluates each threshold (this file, lag.go, watched.go), and asks whether the generator explains a
 //     failure (disturbance.go). It names no other culprit: that is the job of the diagnosis.
 //  4. It adds the reasons and notes (notes.go). If the run is not valid, no threshold remains proven.
 package judge
@@ -75,8 +75,11 @@ func (c *Case) evaluateWhole(threshold workloads.Threshold) evaluation {
 	if threshold.Def().Scope == results.OfLedger {
 		return c.evaluateCount(threshold)
 	}
+	if isOfFailures(threshold) {
+		return c.evaluateFailures(threshold)
+	}
 	if isOfGroups(threshold) {
-		return c.evaluateGroups(threshold)
+		return c.allowForFetches(threshold, c.evaluateGroups(threshold))
 	}
 
 	value, actual, hasValue := c.computeMetric(threshold)

@@ -145,7 +145,7 @@ func (c *Case) describeGrowth(
 
 // findMissingGroup returns the result of a threshold that covers a group whose metric should be known, and is not.
 func (c *Case) findMissingGroup(threshold workloads.Threshold) (result evaluation, ok bool) {
-	isOfLag := threshold.Metric == results.MetricMaxLag || threshold.Metric == results.MetricLagGrowth
+	isOfLag := slices.Contains([]string{results.MetricMaxLag, results.MetricLagGrowth, results.MetricMaxWait}, threshold.Metric)
 
 	// A group that is to keep up with the run has shown nothing without messages. An idle neighbor has simply not suffered.
 	protectsNeighbor := threshold.AbortOnFail && c.Plan.WatchesNeighbors()
@@ -263,7 +263,7 @@ func (c *Case) allowForOffsets(threshold workloads.Threshold, result evaluation)
 		return unknown
 	}
 
-	dependsOnCommits := !threshold.Def().Has(results.OfWatched) && !threshold.Bounded
+	dependsOnCommits := (!threshold.Def().Has(results.OfWatched) && !threshold.Bounded) || threshold.Metric == results.MetricMaxWait
 	if commitMillis == 0 || !dependsOnCommits {
 		return result
 	}
@@ -337,6 +337,11 @@ func mayHold(threshold workloads.Threshold, phase *results.Phase, group *results
 		return mayHaveCaughtUp && threshold.Holds(float64(earliest.Microseconds()))
 	case "drainRate": // without a commit during the catch-up, the rate is only a lower bound
 		return mayHaveCaughtUp && earliest == 0 && threshold.Holds(math.Inf(1))
+	case results.MetricMaxWait:
+		if group.Trend == nil || group.Trend.MaxWaitMillis == nil || group.Offsets.Filters {
+			return true
+		}
+		return threshold.Holds(float64((fromMillis(*group.Trend.MaxWaitMillis) - group.Offsets.Resolution()).Microseconds()))
 	case results.MetricLagGrowth:
 		return group.Trend == nil || group.Trend.Growth == nil || threshold.Holds(max(0, group.Trend.Growth.AtLeast))
 	}

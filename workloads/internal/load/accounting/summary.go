@@ -32,6 +32,11 @@ func (a *Aggregator) Finish(run *results.Run, consumedAll []bool, aborted bool) 
 		tracker.Finish(a.start.Add(min(a.now, a.timeline.StoppedAt())))
 	}
 
+	run.Watched = nil
+	for _, w := range a.plan.Watched {
+		run.Watched = append(run.Watched, a.OffsetsOf(w.Name).Summarize(w.Name))
+	}
+
 	// Thresholds depend on these two fields.
 	run.Profile.ClientOnly = a.cfg.Layout.ClientOnly
 	run.Profile.Unknown = a.cfg.Unknown

@@ -16,7 +16,8 @@ const minRateSpan = 900 * time.Millisecond
 type Offsets struct {
 	At        time.Time
 	Positions map[driver.Queue]driver.Position
-	Members   int // or history.UnknownMembers
+	Members   int             // or history.UnknownMembers
+	Attempts  driver.Attempts // of a watched group
 }
 
 // Client says how a group consumes. Its fields are those of results.OffsetReads.
@@ -45,6 +46,10 @@ type OffsetTracker struct {
 	// hasListedMembers says that the brokers have listed a member. They do not know the gRPC clients of a separate proxy.
 	hasListedMembers bool
 
+	status          results.ConsumerStatus
+	attempts        driver.Attempts // of the latest reading
+	failuresAtStart results.Failures
+
 	// These are for TakePoint.
 	peakLag    int64 // since the last point; -1 without a reading
 	rateFrom   history.Sample
@@ -55,8 +60,9 @@ type OffsetTracker struct {
 
 // phaseReads is what the readings of a phase show without any interpolation.
 type phaseReads struct {
-	members *results.MemberRange
-	unread  time.Duration
+	members  *results.MemberRange
+	unread   time.Duration
+	failures *results.Failures // the cumulative counts of its last reading
 	// passed is when the group had committed what it had at the start of the phase, and caughtUp when it also had no overdue
 	// queue. They count from that start, and are nil until then.
 	passed, caughtUp *time.Duration
@@ -109,6 +115,7 @@ func (t *OffsetTracker) Add(offsets Offsets) {
 		}
 	}
 
+	t.addAttempts(r, offsets.Attempts)
 	t.latest = r
 	t.pending = append(t.pending, r)
 	t.peakLag = max(t.peakLag, t.Lag())
@@ -175,6 +182,7 @@ func (t *OffsetTracker) recordInPhase(r *reading) {
 
 	p := &t.phases[t.currentPhase]
 	p.addMembers(r.members)
+	p.failures = new(t.attempts.Failures)
 	if t.hasQueue(func(q *queue) bool { return q.highest < q.mark }) {
 		return
 	}
@@ -209,7 +217,7 @@ func (t *OffsetTracker) passResolved() {
 			At:           r.at.Sub(t.start),
 			Arrived:      t.sample.Arrived + r.arrived,
 			Consumed:     t.sample.Consumed + r.consumed,
-			Backlog:      r.backlog,
+			Backlog:      r.backlog + r.retrying,
 			Members:      r.members,
 			QueuesBehind: r.queuesBehind,
 		}
@@ -240,12 +248,12 @@ func (t *OffsetTracker) hasQueue(is func(*queue) bool) bool {
 // Client returns how the group consumes.
 func (t *OffsetTracker) Client() Client { return t.client }
 
-// Lag returns the uncommitted messages of the latest reading.
+// Lag returns the messages that were uncommitted, or waiting for a retry, in the latest reading.
 func (t *OffsetTracker) Lag() (sum int64) {
 	for _, q := range t.queues {
 		sum += q.lag()
 	}
-	return sum
+	return sum + t.attempts.Retrying
 }
 
 // IsLocated reports whether the true position of the group has been seen in every queue. Until then, the next commit includes
@@ -264,7 +272,9 @@ func (t *OffsetTracker) HasCaughtUp(since time.Time) bool {
 }
 
 // hidesMembers reports whether the group consumes although the brokers have never listed a member.
-func (t *OffsetTracker) hidesMembers() bool { return !t.hasListedMembers && t.sample.Consumed > 0 }
+func (t *OffsetTracker) hidesMembers() bool {
+	return !t.hasListedMembers && (t.sample.Consumed > 0 || t.attempts.Failed > 0)
+}
 
 // TakePoint returns the state of the group at the end of an interval, and its highest lag in the interval, or -1.
 func (t *OffsetTracker) TakePoint(now time.Time) (point results.WatchPoint, lag int64) {
@@ -282,6 +292,7 @@ func (t *OffsetTracker) TakePoint(now time.Time) (point results.WatchPoint, lag 
 		Members:    history.UnknownMembers,
 		Consumed:   round(t.sample.Consumed),
 		AsOfMillis: t.sample.At.Milliseconds(),
+		Failures:   t.attempts.Since(t.failuresAtStart),
 	}
 	if t.latest == nil || now.Sub(t.latest.at) > MaxReadTime(t.poll) {
 		return point, lag
@@ -310,13 +321,14 @@ func (t *OffsetTracker) Describe(phase int, length time.Duration, out *results.G
 	t.tracker.Describe(phase, out)
 	out.Offsets = &results.OffsetReads{
 		Queues:       len(t.queues),
-		Pops:         t.client.Pops,
+		Pops:         t.client.Pops || t.Kind().Pops(),
 		Filters:      t.client.Filters,
 		PollMillis:   t.poll.Milliseconds(),
 		UnreadMillis: t.phases[phase].unread.Milliseconds(),
 		CommitMillis: t.tracker.series[phase].maxCommitWait.Milliseconds(),
 	}
 
+	out.Failures = t.failuresUntil(phase).Since(t.failuresUntil(phase - 1))
 	if out.Watched && !t.hidesMembers() {
 		out.Members = t.phases[phase].members
 	}

@@ -3,7 +3,8 @@
 //
 // A Tracker takes samples of a group's backlog. For the run's own groups they come from the ledger, and are exact. Of an
 // application's group, the brokers know only the committed offsets, which move in steps. An OffsetTracker reconstructs the
-// consumption between these steps (queue.go), and passes it to a Tracker some seconds later.
+// consumption between these steps (queue.go), and passes it to a Tracker some seconds later. A message that has failed
+// counts as consumed only when a retry has succeeded, and is part of the backlog until then (failures.go).
 //
 // Invariants:
 //   - Memory depends on the numbers of phases and queues, and not on the length of the run.

@@ -18,6 +18,7 @@ import (
 	"rmqbench/workloads/internal/load/drive"
 	"rmqbench/workloads/internal/load/lag"
 	"rmqbench/workloads/internal/load/layout"
+	"rmqbench/workloads/internal/payload"
 )
 
 const (
@@ -31,6 +32,9 @@ const (
 	maxAbortInterval = time.Second
 	// maxUnprotected is how long the load goes on without such a read. It spans three reads that take the longest time.
 	maxUnprotected = 10 * time.Second
+	// statusInterval is how often Java's client updates the statistics in its status.
+	statusInterval = 10 * time.Second
+	statusTimeout  = 3 * time.Second
 )
 
 // ErrCannotWatch is wrapped by the error of a run that does not start because it cannot observe an application's group.
@@ -43,6 +47,7 @@ type OffsetWatcher struct {
 	layout    *layout.Layout
 	clock     *clock.Run
 	collector *collect.Collector
+	events    *collect.EventLog
 	end       *collect.Ending
 	groups    []*observedGroup // set by FindGroups
 
@@ -55,6 +60,7 @@ func NewOffsetWatcher(
 	l *layout.Layout,
 	clk *clock.Run,
 	collector *collect.Collector,
+	events *collect.EventLog,
 	end *collect.Ending,
 	startsCaughtUp bool,
 ) *OffsetWatcher {
@@ -63,6 +69,7 @@ func NewOffsetWatcher(
 		layout:         l,
 		clock:          clk,
 		collector:      collector,
+		events:         events,
 		end:            end,
 		startsCaughtUp: startsCaughtUp,
 	}
@@ -76,9 +83,12 @@ type observedGroup struct {
 	stopsRun       bool // it is watched, and has a threshold with abortOnFail
 	client         lag.Client
 	interval       time.Duration
+	follower       driver.GroupFollower // of a watched group
 
 	members       int // or history.UnknownMembers
 	membersListed time.Time
+	isInRun       bool      // the reads before the load are over
+	countsFetches bool      // see results.WatchedGroup
 	readErr       error     // of the latest read
 	lastRead      time.Time // that has succeeded
 }
@@ -98,6 +108,8 @@ func (w *OffsetWatcher) FindGroups(ctx context.Context) error {
 		if err := w.inspectGroup(ctx, g); err != nil {
 			return i18n.Errorf("%w %s: %w", ErrCannotWatch, g.onTarget, err)
 		}
+
+		g.follower = w.reader.Follow(g.onTarget, g.topics.Names, w.recognizeOwn())
 		w.groups = append(w.groups, g)
 	}
 
@@ -111,6 +123,18 @@ func (w *OffsetWatcher) FindGroups(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// recognizeOwn returns the function that recognizes the run's messages, or nil if no watched group can get any.
+func (w *OffsetWatcher) recognizeOwn() func(*driver.Received) bool {
+	if !w.layout.Plan.LoadsApplication() {
+		return nil
+	}
+
+	return func(message *driver.Received) bool {
+		_, isOwn := payload.SentBy(w.layout.Run, message)
+		return isOwn
+	}
 }
 
 // inspectGroup checks that an application's group consumes its topics, and completes g.
@@ -143,10 +167,6 @@ func (w *OffsetWatcher) inspectGroup(ctx context.Context, g *observedGroup) erro
 		g.interval = min(g.interval, maxAbortInterval)
 	}
 
-	if g.stopsRun && g.client.Pops {
-		w.collector.ShowNotice(i18n.Sprintf("consumer group %s uses POP, so its lag leaves out the messages that it has "+
-			"fetched and not finished, and abortOnFail may stop the run late", g.onTarget))
-	}
 	if g.members == 0 {
 		w.collector.ShowNotice(i18n.Sprintf("the brokers list no member of consumer group %s: either its application is not "+
 			"running, or it consumes through a proxy", g.onTarget))
@@ -182,6 +202,8 @@ func (w *OffsetWatcher) Track(a *accounting.Aggregator) {
 
 // BeginReading is the last step before the load, so that run continues the readings without a gap.
 func (w *OffsetWatcher) BeginReading(ctx context.Context) error {
+	w.forEachGroup(func(g *observedGroup) { w.readStatus(ctx, g) })
+
 	began := w.clock.Now()
 	if err := w.takeFirstReadings(ctx); err != nil {
 		return err
@@ -227,6 +249,10 @@ func (w *OffsetWatcher) takeFirstReadings(ctx context.Context) error {
 	for _, g := range w.groups {
 		if g.isWatched && g.readErr != nil {
 			return g.unreadableError()
+		}
+		if g.stopsRun && g.countsFetches {
+			w.collector.ShowNotice(i18n.Sprintf("consumer group %s may use POP, and its acknowledgements cannot be read, "+
+				"so abortOnFail may stop the run late", g.onTarget))
 		}
 	}
 
@@ -289,7 +315,17 @@ func (w *OffsetWatcher) totalLag() (sum int64) {
 
 // Run reads the groups until ctx ends.
 func (w *OffsetWatcher) Run(ctx context.Context) {
+	// A busy member can take long to answer, which must not delay the offsets.
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	asking.Go(func() {
+		for len(w.layout.Plan.Watched) > 0 && clock.Sleep(statusInterval, ctx.Done()) {
+			w.forEachGroup(func(g *observedGroup) { w.readStatus(ctx, g) })
+		}
+	})
+
 	w.forEachGroup(func(g *observedGroup) {
+		g.isInRun = true
 		for clock.Sleep(w.untilNextRead(g), ctx.Done()) {
 			w.readGroup(ctx, g)
 			w.checkProtected(g)
@@ -343,14 +379,9 @@ func (w *OffsetWatcher) readGroup(ctx context.Context, g *observedGroup) {
 	limited, cancel := context.WithTimeout(ctx, lag.MaxReadTime(g.interval))
 	defer cancel()
 
-	began := w.clock.Now()
-	positions, err := drive.CollectQueues(limited, g.topics, func(ctx context.Context, topic string) (topicPositions, error) {
-		return w.reader.GroupOffsets(ctx, g.onTarget, topic)
-	})
-	at := began.Add(w.clock.Since(began) / 2)
-
-	if err == nil && at.Sub(g.membersListed) >= memberInterval {
-		err = w.listMembers(limited, g, at)
+	offsets, err := w.fetchOffsets(limited, g)
+	if err == nil && offsets.At.Sub(g.membersListed) >= memberInterval {
+		err = w.listMembers(limited, g, offsets.At)
 	}
 
 	g.readErr = err
@@ -361,19 +392,91 @@ func (w *OffsetWatcher) readGroup(ctx context.Context, g *observedGroup) {
 		return
 	}
 
-	g.lastRead = at
-	w.collector.AddOffsets(g.name, lag.Offsets{At: at, Positions: positions, Members: g.members})
+	g.lastRead = offsets.At
+	offsets.Members = g.members
+	w.collector.AddOffsets(g.name, offsets)
 }
 
-type topicPositions = map[driver.Queue]driver.Position
+// fetchOffsets returns a reading without its members.
+func (w *OffsetWatcher) fetchOffsets(ctx context.Context, g *observedGroup) (offsets lag.Offsets, err error) {
+	var mu sync.Mutex
+	byTopic := driver.TopicPositions{}
+
+	began := w.clock.Now()
+	err = drive.ForEachTopic(ctx, g.topics, func(ctx context.Context, _ int, topic string) error {
+		positions, err := w.reader.GroupOffsets(ctx, g.onTarget, topic)
+
+		mu.Lock()
+		defer mu.Unlock()
+		byTopic[topic] = positions
+		return err
+	})
+	if err != nil {
+		return offsets, err
+	}
+	offsets.At = began.Add(w.clock.Since(began) / 2)
+
+	if g.isWatched {
+		var kind results.ConsumerKind
+		w.collector.View(func(a *accounting.Aggregator) { kind = a.OffsetsOf(g.name).Kind() })
+		if offsets.Attempts, err = g.follower.Read(ctx, kind, byTopic); err != nil {
+			return offsets, err
+		}
+		g.countsFetches = offsets.Attempts.CountsFetches
+	}
+
+	offsets.Positions = map[driver.Queue]driver.Position{}
+	for i, topic := range g.topics.Names {
+		for q, position := range byTopic[topic] {
+			offsets.Positions[driver.Queue{Broker: q.Broker, ID: g.topics.QueueID(i, q.ID)}] = position
+		}
+	}
+	return offsets, nil
+}
+
+// readStatus asks the members of a watched group how they consume. Many clients and accounts do not support
+// that, so after an error the report merely says that the kind of the consumer is not known.
+func (w *OffsetWatcher) readStatus(ctx context.Context, g *observedGroup) {
+	if !g.isWatched {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	if status, err := w.reader.ConsumerStatus(ctx, g.onTarget, g.topics.Names[0]); err == nil {
+		w.collector.View(func(a *accounting.Aggregator) { a.OffsetsOf(g.name).UpdateStatus(status) })
+	}
+}
 
 func (w *OffsetWatcher) listMembers(ctx context.Context, g *observedGroup, now time.Time) error {
 	members, err := w.reader.CountMembers(ctx, g.onTarget, g.topics.Names[0])
-	if err == nil {
-		g.members = members
-		g.membersListed = now
+	if err != nil {
+		return err
 	}
-	return err
+
+	if g.isWatched && g.isInRun && members != g.members {
+		w.recordMembers(g, members)
+	}
+	g.members = members
+	g.membersListed = now
+	return nil
+}
+
+// recordMembers records the event that a group has another number of members.
+func (w *OffsetWatcher) recordMembers(g *observedGroup, members int) {
+	event := results.Event{
+		AtMillis: w.clock.Elapsed().Milliseconds(),
+		What:     results.MembersJoined,
+		Group:    g.name,
+		Result:   i18n.Coded("members.joined", "%d {member|members} joined, so it has %d", members-g.members, members),
+	}
+	if members < g.members {
+		event.What = results.MembersLeft
+		event.Result = i18n.Coded("members.left", "%d {member|members} left, so it has %d", g.members-members, members)
+	}
+
+	w.events.AddEvent(event)
+	w.events.AnnounceEvent(event, event.Result)
 }
 
 // HaveCaughtUp reports whether the application's groups have committed everything that was stored by a time.
@@ -387,6 +490,12 @@ func (w *OffsetWatcher) WasBlindAtEnd() bool {
 	return slices.ContainsFunc(w.groups, func(g *observedGroup) bool {
 		return end.Sub(g.lastRead) > 2*lag.MaxReadTime(g.interval) // the end itself cuts one read short
 	})
+}
+
+// AwaitRetries reports whether one of the application's groups may still retry a message of the run.
+func (w *OffsetWatcher) AwaitRetries() bool {
+	isDone := func(_ *observedGroup, t *lag.OffsetTracker) bool { return !t.AwaitsRetries() }
+	return w.layout.Plan.LoadsApplication() && !w.allWatched(isDone)
 }
 
 // allWatched reports whether a condition holds for each of the application's groups.

@@ -122,7 +122,8 @@ func (d *Drain) checkOver() bool {
 		d.lastPending = d.clock.Now()
 	}
 
-	if isPending || !d.offsets.HaveCaughtUp(d.lastPending) || d.mayReceiveMore() || d.awaitsDueTime() || !d.events.IsFinished() {
+	awaitsApplication := !d.offsets.HaveCaughtUp(d.lastPending) || d.offsets.AwaitRetries()
+	if isPending || awaitsApplication || d.mayReceiveMore() || d.awaitsDueTime() || !d.events.IsFinished() {
 		d.settledSince = time.Time{}
 	} else if d.settledSince.IsZero() {
 		d.settledSince = d.clock.Timestamp()

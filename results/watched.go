@@ -1,0 +1,154 @@
+package results
+
+import "slices"
+
+// WatchedGroup is what a whole run has found out about a consumer group of an application.
+type WatchedGroup struct {
+	Name string `json:"name"`
+	ConsumerStatus
+	Failures
+
+	// Unfinished counts the run's own messages that had failed, and were still waiting for a retry at the end.
+	// It is absent if that is not known.
+	Unfinished *int64 `json:"unfinished,omitempty"`
+	// MayFailUnseen says that Unfinished is absent only because the run ended before a first retry would have been due.
+	MayFailUnseen bool `json:"mayFailUnseen,omitempty"`
+	// Uncommitted counts the messages that were stored when the load ended, and that the group never committed.
+	Uncommitted int64 `json:"uncommitted,omitempty"`
+
+	// CountsFetches says that the group may use POP, and that its acknowledgements could not be read. Its offsets
+	// move when it fetches, so its lag is a lower bound, and its rate an upper bound.
+	CountsFetches bool `json:"countsFetches,omitempty"`
+	// Unreadable has the topics that would have shown what is not known.
+	Unreadable []string `json:"unreadable,omitempty"`
+}
+
+// ConsumerKind says how an application consumes. It is empty if that is not known.
+type ConsumerKind string
+
+// The kinds of consumer. A group that broadcasts cannot be watched.
+const (
+	ConsumerConcurrent ConsumerKind = "concurrent"
+	ConsumerOrderly    ConsumerKind = "orderly"
+	ConsumerPull       ConsumerKind = "pull" // the application polls, and has threads of its own
+	ConsumerPOP        ConsumerKind = "pop"
+	ConsumerGRPC       ConsumerKind = "grpc" // a proxy pops for it
+)
+
+// Pops reports whether the consumer is known to use POP, so that any member can read any queue.
+func (k ConsumerKind) Pops() bool { return k == ConsumerPOP || k == ConsumerGRPC }
+
+// MayPop reports whether POP has not been ruled out.
+func (k ConsumerKind) MayPop() bool { return k == "" || k.Pops() }
+
+// ConsumerStatus is what the members of a group say about themselves, as in `mqadmin consumerStatus`.
+// A field is zero if they do not say it.
+type ConsumerStatus struct {
+	Kind    ConsumerKind `json:"kind,omitempty"`
+	Threads int          `json:"threads,omitempty"` // of one member
+
+	// The client takes the following over its last minute. They are the extremes of what it has reported.
+	MinHandlerMillis float64 `json:"minHandlerMillis,omitempty"` // the mean time of a call of the handler
+	MaxHandlerMillis float64 `json:"maxHandlerMillis,omitempty"`
+	FailedShare      float64 `json:"failedShare,omitempty"` // of those calls
+}
+
+// Update adds a later status.
+func (s *ConsumerStatus) Update(later ConsumerStatus) {
+	if later.Kind != "" {
+		s.Kind = later.Kind
+		s.Threads = later.Threads
+	}
+	if later.MinHandlerMillis > 0 && (s.MinHandlerMillis == 0 || later.MinHandlerMillis < s.MinHandlerMillis) {
+		s.MinHandlerMillis = later.MinHandlerMillis
+	}
+	s.MaxHandlerMillis = max(s.MaxHandlerMillis, later.MaxHandlerMillis)
+	s.FailedShare = max(s.FailedShare, later.FailedShare)
+}
+
+// Failures counts what a watched group has failed to process in some period. A count that is not known is absent.
+type Failures struct {
+	// Failed counts the messages that were seen to fail for the first time.
+	Failed int64 `json:"failed,omitempty"`
+	// Retries counts the deliveries that failed or timed out, and that a broker is to repeat. An orderly
+	// consumer repeats them by itself, so its count is not known.
+	Retries *int64 `json:"retries,omitempty"`
+	// DeadLetters counts the new messages in the dead letter queue, and OwnDeadLetters those that the run has sent.
+	DeadLetters    *int64 `json:"deadLetters,omitempty"`
+	OwnDeadLetters *int64 `json:"ownDeadLetters,omitempty"`
+}
+
+// Since returns what was added to earlier counts of the same origin.
+func (f Failures) Since(earlier Failures) Failures {
+	subtract := func(a, b *int64) *int64 {
+		if a == nil || b == nil {
+			return nil
+		}
+		return new(*a - *b)
+	}
+
+	return Failures{
+		Failed:         f.Failed - earlier.Failed,
+		Retries:        subtract(f.Retries, earlier.Retries),
+		DeadLetters:    subtract(f.DeadLetters, earlier.DeadLetters),
+		OwnDeadLetters: subtract(f.OwnDeadLetters, earlier.OwnDeadLetters),
+	}
+}
+
+// The metrics of Failures. Their scope is OfGroups.
+const (
+	MetricRetries        = "retries"
+	MetricDeadLetters    = "deadLetters"
+	MetricOwnDeadLetters = "ownDeadLetters"
+)
+
+// FailureCounts lists the metrics of Failures.
+var FailureCounts = []string{MetricRetries, MetricDeadLetters, MetricOwnDeadLetters}
+
+// Count returns one of FailureCounts, or nil if it is not known.
+func (f Failures) Count(metric string) *int64 {
+	switch metric {
+	case MetricRetries:
+		return f.Retries
+	case MetricDeadLetters:
+		return f.DeadLetters
+	}
+	return f.OwnDeadLetters
+}
+
+// The values of Event.What for the members of a watched group.
+const (
+	MembersLeft   = "left"
+	MembersJoined = "joined"
+)
+
+// WatchedGroup returns what is known about a watched group. That is only its name if the run was killed.
+func (r *Run) WatchedGroup(name string) WatchedGroup {
+	if i := slices.IndexFunc(r.Watched, func(w WatchedGroup) bool { return w.Name == name }); i >= 0 {
+		return r.Watched[i]
+	}
+	return WatchedGroup{Name: name}
+}
+
+// failures returns the sum of one of FailureCounts, if all of its parts are known.
+func (s metricSource) failures() (sum float64, ok bool) {
+	for _, g := range s.groups() {
+		count := g.Failures.Count(s.name)
+		if count == nil {
+			return 0, false
+		}
+
+		sum += float64(*count)
+		ok = true
+	}
+	return sum, ok
+}
+
+func (s metricSource) maxWait() (float64, bool) {
+	return pickValue(s.collectGroups(func(g *GroupProgress) (float64, bool) {
+		if g.Trend == nil || g.Trend.MaxWaitMillis == nil {
+			return 0, false
+		}
+		return 1000 * float64(*g.Trend.MaxWaitMillis), true
+	}), slices.Max)
+}

@@ -1,0 +1,97 @@
+package lag
+
+import (
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+// addAttempts takes what a reading shows of the messages that the offsets have passed without processing.
+func (t *OffsetTracker) addAttempts(r *reading, attempts driver.Attempts) {
+	r.retrying = float64(attempts.Retrying)
+	r.consumed -= float64(attempts.Retrying - t.attempts.Retrying)
+	r.consumed -= float64(attempts.Discarded - t.attempts.Discarded)
+
+	t.attempts = attempts
+	if t.start.IsZero() {
+		t.failuresAtStart = attempts.Failures
+	}
+}
+
+// UpdateStatus takes what the members have said about themselves.
+func (t *OffsetTracker) UpdateStatus(status results.ConsumerStatus) {
+	if t.start.IsZero() { // their statistics are about another load
+		status = results.ConsumerStatus{Kind: status.Kind, Threads: status.Threads}
+	}
+	t.status.Update(status)
+}
+
+// Kind returns how the group consumes, as far as that is known.
+func (t *OffsetTracker) Kind() results.ConsumerKind {
+	switch {
+	case t.status.Kind != "", !t.attempts.HasPopped && !t.client.Pops:
+		return t.status.Kind
+	case t.hasListedMembers:
+		return results.ConsumerPOP
+	case t.hidesMembers():
+		return results.ConsumerGRPC // only a proxy pops without being a member
+	}
+	return ""
+}
+
+// failuresUntil returns the counts at the end of a phase, or at the start of the load for the phase -1.
+func (t *OffsetTracker) failuresUntil(phase int) results.Failures {
+	for ; phase >= 0; phase-- {
+		if counts := t.phases[phase].failures; counts != nil {
+			return *counts
+		}
+	}
+	return t.failuresAtStart
+}
+
+// AwaitsRetries reports whether the drain has to go on, because one of the run's own messages waits for
+// a retry, or may have failed unseen.
+func (t *OffsetTracker) AwaitsRetries() bool {
+	own := t.attempts.OwnRetrying
+	return own != nil && (*own > 0 || t.mayHideFailures())
+}
+
+// mayHideFailures reports whether a failure of the messages from before the current phase is yet to show.
+func (t *OffsetTracker) mayHideFailures() bool {
+	if t.attempts.FailureDelay == 0 || t.currentPhase < 0 {
+		return false
+	}
+
+	var committed time.Duration // a filter can keep the offsets from showing when
+	if passed := t.phases[t.currentPhase].passed; passed != nil {
+		committed = *passed
+	}
+	return t.latest.at.Sub(t.start)-t.tracker.phases.From(t.currentPhase) < committed+t.attempts.FailureDelay
+}
+
+// Summarize returns what the whole run has shown of a watched group. It must follow Finish.
+func (t *OffsetTracker) Summarize(name string) results.WatchedGroup {
+	group := results.WatchedGroup{
+		Name:           name,
+		ConsumerStatus: t.status,
+		Failures:       t.attempts.Since(t.failuresAtStart),
+		CountsFetches:  t.attempts.CountsFetches && t.sample.Consumed > 0,
+		Unreadable:     t.attempts.Unreadable,
+	}
+	group.Kind = t.Kind()
+
+	wasReadInLastPhase := t.currentPhase == len(t.phases)-1
+	group.MayFailUnseen = t.attempts.OwnRetrying != nil && t.mayHideFailures()
+	if wasReadInLastPhase && !group.MayFailUnseen {
+		group.Unfinished = t.attempts.OwnRetrying
+	}
+
+	// A group with a filter may never commit the messages that it skips.
+	if wasReadInLastPhase && !t.client.Filters {
+		for _, q := range t.queues {
+			group.Uncommitted += max(0, q.mark-q.highest)
+		}
+	}
+	return group
+}
