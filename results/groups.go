@@ -69,6 +69,8 @@ type Overload struct {
 	Rate       float64 `json:"rate"`       // what the group managed
 	// QueuesBehind counts the queues with a backlog at the end. Only offsets show it.
 	QueuesBehind int `json:"queuesBehind,omitempty"`
+	// InFlight counts the messages that the members had popped at the end, and not yet acknowledged.
+	InFlight int64 `json:"inFlight,omitempty"`
 	// BestRate is the highest rate that a watched group kept up outside the overload, with no more members.
 	BestRate float64 `json:"bestRate,omitempty"`
 }

@@ -2,7 +2,6 @@ package service
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
@@ -18,15 +17,9 @@ const (
 	minRateTolerance = 0.5
 )
 
-// watchedGroup is an entry of "watched" in run.json.
-type watchedGroup struct {
-	Name, Kind                                                string
-	Threads, Retries, DeadLetters, OwnDeadLetters, Unfinished *int
-}
-
 // measurement is what a run says about the service.
 type measurement struct {
-	watchedGroup
+	results.WatchedGroup
 	result   results.Result
 	progress results.GroupProgress // in the load phase
 	findings []results.Finding     // about the service, and not about the brokers or the machine
@@ -34,23 +27,12 @@ type measurement struct {
 	advice   []size
 }
 
-func measurementOf(t *testing.T, want *truth, run *results.Run) *measurement {
-	var fields struct {
-		Watched   []watchedGroup
-		Diagnosis struct{ Findings []struct{ Size size } }
-	}
-	text, err := json.Marshal(run)
-	if err = cmp.Or(err, json.Unmarshal(text, &fields)); err != nil {
-		t.Fatal(err)
-	}
-
-	got := &measurement{result: run.Result()}
-	if len(fields.Watched) > 0 {
-		got.watchedGroup = fields.Watched[0]
-	}
-	for _, finding := range fields.Diagnosis.Findings {
-		if finding.Size != (size{}) {
-			got.advice = append(got.advice, finding.Size)
+func measurementOf(want *truth, run *results.Run) *measurement {
+	got := &measurement{WatchedGroup: run.WatchedGroup(want.Group), result: run.Result()}
+	for _, finding := range run.Diagnosis.Findings {
+		if s := finding.Size; s != nil {
+			threads := cmp.Or(s.Threads, int(math.Ceil(s.Factor*float64(want.Size.Threads))))
+			got.advice = append(got.advice, size{Members: s.Members, Threads: threads, Queues: s.Queues})
 		}
 	}
 
@@ -69,7 +51,7 @@ func measurementOf(t *testing.T, want *truth, run *results.Run) *measurement {
 }
 
 func (m *measurement) String() string {
-	text := fmt.Sprintf("%s %s, threads %s", m.result, cmp.Or(m.Kind, "?"), formatCount(m.Threads))
+	text := fmt.Sprintf("%s %s, threads %s", m.result, cmp.Or(m.Kind, "?"), formatCount(m.threads()))
 	if trend := m.progress.Trend; trend != nil {
 		text += fmt.Sprintf(", in %.1f/s, processed %.1f/s", trend.Inflow, trend.Rate)
 	}
@@ -82,7 +64,14 @@ func (m *measurement) String() string {
 		formatCount(m.Unfinished), len(m.findings), m.advice)
 }
 
-func formatCount(count *int) string {
+func (m *measurement) threads() *int64 {
+	if m.Threads == 0 {
+		return nil
+	}
+	return new(int64(m.Threads))
+}
+
+func formatCount(count *int64) string {
 	if count == nil {
 		return "?"
 	}
@@ -91,7 +80,7 @@ func formatCount(count *int) string {
 
 // checkRun compares a run with the truth, and returns its advice on size.
 func checkRun(t *testing.T, want *truth, run *results.Run) []size {
-	got := measurementOf(t, want, run)
+	got := measurementOf(want, run)
 	t.Logf("%s | true: %s | measured: %s", want.Group, want, got)
 
 	checkVerdict(t, want, got)
@@ -132,13 +121,13 @@ func checkVerdict(t *testing.T, want *truth, got *measurement) {
 
 func checkKind(t *testing.T, want *truth, got *measurement) {
 	isExcused := want.IsExtra && got.Kind == ""
-	if got.Kind != want.Kind && !isExcused {
+	if string(got.Kind) != want.Kind && !isExcused {
 		t.Errorf("the kind is %q, want %q", got.Kind, want.Kind)
 	}
 
 	// A gRPC client does not tell anybody how many threads it has.
 	threads := bounds{want.Size.Threads, want.Size.Threads}
-	checkCount(t, "threads", got.Threads, threads, want.IsExtra || want.Kind == "grpc")
+	checkCount(t, "threads", got.threads(), threads, want.IsExtra || want.Kind == "grpc")
 }
 
 func checkCounts(t *testing.T, want *truth, got *measurement) {
@@ -156,11 +145,11 @@ func withTolerance(b bounds) bounds {
 	return bounds{b[0] - int(tolerance*float64(b[0])), b[1] + int(tolerance*float64(b[1]))}
 }
 
-func checkCount(t *testing.T, name string, got *int, want bounds, mayBeUnknown bool) {
+func checkCount(t *testing.T, name string, got *int64, want bounds, mayBeUnknown bool) {
 	if got == nil && mayBeUnknown {
 		return
 	}
-	if got == nil || *got < want[0] || *got > want[1] {
+	if got == nil || int(*got) < want[0] || int(*got) > want[1] {
 		t.Errorf("%s: measured %s, want %v", name, formatCount(got), want)
 	}
 }

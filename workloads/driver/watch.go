@@ -40,6 +40,7 @@ type Attempts struct {
 	Retrying, Discarded int64
 	OwnRetrying         *int64 // of Retrying, the run's own; nil if that is not known
 
+	InFlight      int64 // popped, and in their first attempt
 	HasPopped     bool
 	FailureDelay  time.Duration // how late a failure may show
 	CountsFetches bool          // see results.WatchedGroup

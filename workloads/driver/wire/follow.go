@@ -406,6 +406,9 @@ func (f *follower) summarize(kind results.ConsumerKind, positions driver.TopicPo
 		CountsFetches: f.hasOverflowed && len(t.fetched) > 0,
 	}
 
+	for _, n := range inFlight {
+		a.InFlight += n
+	}
 	for _, b := range f.brokers {
 		b.withdrawUnknown(&a, kind)
 	}

@@ -19,6 +19,8 @@ type Sample struct {
 	Members int // that are able to consume, or UnknownMembers
 
 	// Only offsets show the following.
+	Retrying     float64       `json:",omitzero"` // of the backlog, the messages that wait for a retry
+	InFlight     int64         `json:",omitzero"` // of the backlog, the messages that the members have popped
 	QueuesBehind int           `json:",omitzero"`
 	CommitWait   time.Duration `json:"-"` // see results.OffsetReads.CommitMillis
 }

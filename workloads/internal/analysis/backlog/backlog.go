@@ -4,6 +4,7 @@
 package backlog
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -42,6 +43,7 @@ func DescribeGroup(group *results.GroupProgress, curve history.GroupCurve) {
 		return
 	}
 
+	samples = withoutSteadyRetries(samples)
 	arrivals := withEarlierArrivals(samples)
 	var backlogs, waits []stats.Point
 	for _, s := range samples {
@@ -61,6 +63,24 @@ func DescribeGroup(group *results.GroupProgress, curve history.GroupCurve) {
 		group.Trend.Growth = &results.Growth{Rate: slope, AtLeast: min(atLeast, inflow*ofWait) - blurred}
 	}
 	group.Overload = findOverload(samples, arrivals, curve.Blur, group.Trend.Grows())
+}
+
+// withoutSteadyRetries takes the messages that wait for a retry out of the backlog, unless their number keeps
+// growing. If retries succeed, that number rises only until the first of them are due.
+func withoutSteadyRetries(samples history.Curve) history.Curve {
+	middle := samples[len(samples)/2].Retrying
+	end := samples[len(samples)-1].Retrying
+
+	// Failures are random, so this is three standard deviations of the difference between two such numbers.
+	if chance := 3 * math.Sqrt(middle+end); end-middle > chance {
+		return samples
+	}
+
+	samples = slices.Clone(samples)
+	for i := range samples {
+		samples[i].Backlog = max(0, samples[i].Backlog-samples[i].Retrying)
+	}
+	return samples
 }
 
 // withEarlierArrivals extends a curve backwards, as if its first backlog had arrived at its early inflow.
@@ -103,6 +123,14 @@ func describeWatched(group *results.GroupProgress, samples, whole history.Curve)
 		}
 	}
 	group.Trend.MaxWaitMillis = new(longest.Milliseconds())
+
+	// A commit may itself be outdated: a lite pull consumer notes its offsets with one timer, and sends them with
+	// another. Such a group seems to fall behind once, by up to the time between two commits.
+	if o := group.Overload; o != nil && !o.Open && group.Offsets != nil && !group.Trend.Grows() {
+		if float64(o.Rise) <= o.Inflow*group.Offsets.Resolution().Seconds() {
+			group.Overload = nil
+		}
+	}
 
 	if overload := group.Overload; overload != nil {
 		from := samples[0].At + time.Duration(overload.FromMillis)*time.Millisecond

@@ -62,6 +62,7 @@ func findOverload(samples, arrivals history.Curve, blur time.Duration, grows boo
 		Rate:         fitRate(steady),
 		PeakInflow:   peakInflow(steady),
 		QueuesBehind: steady[len(steady)-1].QueuesBehind,
+		InFlight:     steady[len(steady)-1].InFlight,
 	}
 	overload.Inflow, _ = steady.Rates()
 	return overload

@@ -14,6 +14,8 @@ const (
 	rateError = 0.05
 	// stoppedShare is the share of the inflow below which a group counts as not consuming.
 	stoppedShare = 0.01
+	// maxUnreadShare is the share of an overload without offsets, above which the brokers were in trouble too.
+	maxUnreadShare = 0.1
 	// notableFailures is the share of failed messages that is worth a finding, as for failed sends.
 	notableFailures = 0.01
 	// contentionFactor is how much longer the handlers must take under load, for their number not to be the limit.
@@ -45,8 +47,9 @@ func watchFindings(run *results.Run, phase *results.Phase) (all []candidate) {
 
 		w := watchedGroup{run: run, phase: phase, progress: progress, summary: run.WatchedGroup(progress.Name)}
 		isFailing := w.isFailing()
-		if isFailing && progress.Failures.Failed > 0 {
-			all = append(all, candidate{Finding: w.explainFailures(), impact: float64(progress.Failures.Failed) * failureCost})
+		if isFailing { // of all phases, that with the most failures keeps this finding
+			impact := float64(w.summary.Failed+progress.Failures.Failed) * failureCost
+			all = append(all, candidate{Finding: w.explainFailures(), impact: impact})
 		}
 
 		// Messages that wait for a retry are a backlog too, but no size of the group would shorten their wait.
@@ -135,6 +138,15 @@ func (w watchedGroup) explainOverload() results.Finding {
 	case s.CountsFetches:
 		return finding(i18n.Sprintf("it fetches %s, and its acknowledgements cannot be read", i18n.Rate(g.Rate)),
 			i18n.Sprintf("measure its limit with `match`"))
+
+	case float64(w.progress.Offsets.UnreadMillis) > maxUnreadShare*float64(g.Millis):
+		return finding(i18n.Sprintf("its offsets could not be read for %s", formatMillis(w.progress.Offsets.UnreadMillis)),
+			i18n.Sprintf("look at the brokers first, which may have been too slow for the group as well"))
+
+	case s.Kind == results.ConsumerGRPC && 2*g.InFlight < min(g.Rise, maxPopThreads):
+		return finding(g.describeLimit().And(i18n.Sprintf("its members had fetched only %s of the waiting messages",
+			i18n.Count(g.InFlight))),
+			i18n.Sprintf("give a simple consumer more threads; for a push consumer, look for a slow proxy or for ordered messages"))
 
 	case w.hasIdleQueues(g):
 		return finding(i18n.Sprintf("only %d of its %d {queue|queues} {1:has|have} a backlog", g.QueuesBehind, g.queues),

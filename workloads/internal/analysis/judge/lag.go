@@ -389,14 +389,20 @@ func (r *review) watchNotes() (notes []i18n.Message) {
 	for _, name := range r.Run.WatchedGroups() {
 		var commits []int64
 		var unreadMillis int64
+		filters := false
 		for _, group := range r.Run.GroupsIn(results.MetricMaxLag, "", name) {
 			commits = append(commits, group.Offsets.CommitMillis)
 			unreadMillis += group.Offsets.UnreadMillis
+			filters = group.Offsets.Filters
 		}
 
 		if len(commits) > 0 && slices.Max(commits) > 0 {
 			notes = append(notes, i18n.Coded("watch.resolution", "the commits of %s were up to %s apart: its lag includes what it "+
 				"consumed in that time, and its catch-up times may be that much too long", name, formatCommits(slices.Max(commits))))
+		}
+		if filters {
+			notes = append(notes, i18n.Coded("watch.filters",
+				"group %s has a filter, so its rates and its lag include the messages that it skips", name))
 		}
 		if unreadMillis > 0 {
 			notes = append(notes, i18n.Coded("watch.unread", "the offsets of %s could not be read for %s: its rates are "+

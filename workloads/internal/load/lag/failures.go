@@ -9,6 +9,7 @@ import (
 
 // addAttempts takes what a reading shows of the messages that the offsets have passed without processing.
 func (t *OffsetTracker) addAttempts(r *reading, attempts driver.Attempts) {
+	r.inFlight = attempts.InFlight
 	r.retrying = float64(attempts.Retrying)
 	r.consumed -= float64(attempts.Retrying - t.attempts.Retrying)
 	r.consumed -= float64(attempts.Discarded - t.attempts.Discarded)

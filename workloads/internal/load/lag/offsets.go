@@ -218,6 +218,8 @@ func (t *OffsetTracker) passResolved() {
 			Arrived:      t.sample.Arrived + r.arrived,
 			Consumed:     t.sample.Consumed + r.consumed,
 			Backlog:      r.backlog + r.retrying,
+			Retrying:     r.retrying,
+			InFlight:     r.inFlight,
 			Members:      r.members,
 			QueuesBehind: r.queuesBehind,
 		}

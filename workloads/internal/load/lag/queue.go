@@ -32,6 +32,7 @@ type reading struct {
 	arrived, consumed float64 // since the previous reading
 	backlog           float64
 	retrying          float64 // messages that the offsets have passed, and that wait for a retry
+	inFlight          int64
 	queuesBehind      int
 
 	commitWaits time.Duration // the sum over the commits that have resolved the reading

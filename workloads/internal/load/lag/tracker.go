@@ -90,6 +90,7 @@ func interpolate(a, b history.Sample, at time.Duration) history.Sample {
 	between.Arrived += share * (b.Arrived - a.Arrived)
 	between.Consumed += share * (b.Consumed - a.Consumed)
 	between.Backlog += share * (b.Backlog - a.Backlog)
+	between.Retrying += share * (b.Retrying - a.Retrying)
 	between.CommitWait = 0
 	return between
 }

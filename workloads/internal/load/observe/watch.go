@@ -32,6 +32,8 @@ const (
 	maxAbortInterval = time.Second
 	// maxUnprotected is how long the load goes on without such a read. It spans three reads that take the longest time.
 	maxUnprotected = 10 * time.Second
+	// lookBackTimeout is the extra time of the first read, which replays the recent pops of a group.
+	lookBackTimeout = 3 * time.Second
 	// statusInterval is how often Java's client updates the statistics in its status.
 	statusInterval = 10 * time.Second
 	statusTimeout  = 3 * time.Second
@@ -376,7 +378,11 @@ func (w *OffsetWatcher) forEachGroup(f func(*observedGroup)) {
 
 // readGroup adds a reading of a group to the accounting, unless a broker fails or takes too long.
 func (w *OffsetWatcher) readGroup(ctx context.Context, g *observedGroup) {
-	limited, cancel := context.WithTimeout(ctx, lag.MaxReadTime(g.interval))
+	timeout := lag.MaxReadTime(g.interval)
+	if g.isWatched && g.lastRead.IsZero() {
+		timeout += lookBackTimeout
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	offsets, err := w.fetchOffsets(limited, g)
