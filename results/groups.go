@@ -35,8 +35,7 @@ type Trend struct {
 	Rate       float64 `json:"rate"`   // messages that the group consumed; of a watched group, without failures
 	MaxBacklog int64   `json:"maxBacklog"`
 	Growth     *Growth `json:"growth,omitempty"` // absent if the phase was too short
-	// MaxWaitMillis is the longest time from the arrival of a message until a watched group had processed it, if
-	// messages are served in order.
+	// MaxWaitMillis is the longest time from the arrival of a message until a watched group had processed it.
 	MaxWaitMillis *int64 `json:"maxWaitMillis,omitempty"`
 }
 

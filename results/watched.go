@@ -44,8 +44,9 @@ func (k ConsumerKind) MayPop() bool { return k == "" || k.Pops() }
 // ConsumerStatus is what the members of a group say about themselves, as in `mqadmin consumerStatus`.
 // A field is zero if they do not say it.
 type ConsumerStatus struct {
-	Kind    ConsumerKind `json:"kind,omitempty"`
-	Threads int          `json:"threads,omitempty"` // of one member
+	Kind       ConsumerKind `json:"kind,omitempty"`
+	Threads    int          `json:"threads,omitempty"`    // of one member
+	MaxRetries *int         `json:"maxRetries,omitempty"` // of a POP consumer; see Failures.Dropped
 
 	// The client takes the following over its last minute. They are the extremes of what it has reported.
 	MinHandlerMillis float64 `json:"minHandlerMillis,omitempty"` // the mean time of a call of the handler
@@ -58,6 +59,7 @@ func (s *ConsumerStatus) Update(later ConsumerStatus) {
 	if later.Kind != "" {
 		s.Kind = later.Kind
 		s.Threads = later.Threads
+		s.MaxRetries = later.MaxRetries
 	}
 	if later.MinHandlerMillis > 0 && (s.MinHandlerMillis == 0 || later.MinHandlerMillis < s.MinHandlerMillis) {
 		s.MinHandlerMillis = later.MinHandlerMillis
@@ -76,6 +78,10 @@ type Failures struct {
 	// DeadLetters counts the new messages in the dead letter queue, and OwnDeadLetters those that the run has sent.
 	DeadLetters    *int64 `json:"deadLetters,omitempty"`
 	OwnDeadLetters *int64 `json:"ownDeadLetters,omitempty"`
+	// Dropped and OwnDropped count the messages that took the place of dead letters. After the last retry, Java's POP
+	// client acknowledges a message without calling the handler (DefaultMQPushConsumerImpl.processPopResult).
+	Dropped    int64 `json:"dropped,omitempty"`
+	OwnDropped int64 `json:"ownDropped,omitempty"`
 }
 
 // Since returns what was added to earlier counts of the same origin.
@@ -92,6 +98,8 @@ func (f Failures) Since(earlier Failures) Failures {
 		Retries:        subtract(f.Retries, earlier.Retries),
 		DeadLetters:    subtract(f.DeadLetters, earlier.DeadLetters),
 		OwnDeadLetters: subtract(f.OwnDeadLetters, earlier.OwnDeadLetters),
+		Dropped:        f.Dropped - earlier.Dropped,
+		OwnDropped:     f.OwnDropped - earlier.OwnDropped,
 	}
 }
 
@@ -114,6 +122,11 @@ func (f Failures) Count(metric string) *int64 {
 		return f.DeadLetters
 	}
 	return f.OwnDeadLetters
+}
+
+// CountDropped returns the dropped messages that a limit on one of FailureCounts also applies to.
+func (f Failures) CountDropped(metric string) int64 {
+	return map[string]int64{MetricDeadLetters: f.Dropped, MetricOwnDeadLetters: f.OwnDropped}[metric]
 }
 
 // The values of Event.What for the members of a watched group.

@@ -24,7 +24,7 @@ func TestWatchRights(t *testing.T) {
 	n.must(n.broker().CreateACL(t.Context(), &protocol.ACLInfo{Subject: "User:shop", Policies: []protocol.PolicyInfo{policy}}))
 
 	allowed := n.command("wire", watching...)
-	allowed.run(t, 0)
+	allowed.run(t, 97) // nobody has processed the messages, so they may still become dead letters
 
 	// The group has no members any more, so all the messages of the run are its lag.
 	phases := allowed.record(t, "one").Run.Phases

@@ -29,6 +29,9 @@ type measurement struct {
 
 func measurementOf(want *truth, run *results.Run) *measurement {
 	got := &measurement{WatchedGroup: run.WatchedGroup(want.Group), result: run.Result()}
+	if got.Unfinished != nil { // the service's log cannot tell a dropped message from one that still waits
+		got.Unfinished = new(*got.Unfinished + got.OwnDropped)
+	}
 	for _, finding := range run.Diagnosis.Findings {
 		if s := finding.Size; s != nil {
 			threads := cmp.Or(s.Threads, int(math.Ceil(s.Factor*float64(want.Size.Threads))))
@@ -200,7 +203,8 @@ func checkEvents(t *testing.T, want *truth, got *measurement) {
 	const maxEarlyMillis = 2000
 	followsKill := func(e results.Event) bool { return e.AtMillis >= want.KillMillis-maxEarlyMillis }
 
-	if want.KillMillis > 0 && !slices.ContainsFunc(got.events, followsKill) {
+	// Only the proxy knows its gRPC clients, and it notices a dead one after two minutes.
+	if want.KillMillis > 0 && want.Kind != "grpc" && !slices.ContainsFunc(got.events, followsKill) {
 		t.Errorf("a member was killed after %d ms, but the events are %v", want.KillMillis, got.events)
 	}
 	if want.Condition == healthy && len(got.events) > 0 {

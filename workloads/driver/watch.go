@@ -27,7 +27,7 @@ type GroupFollower interface {
 	// Read returns the counts since its first success. positions are the result of GroupOffsets from just before. Read
 	// lowers their committed offsets by the messages that were popped, and neither acknowledged nor rejected. After an
 	// error, the next call makes up for it. What the brokers refuse to show is no error.
-	Read(ctx context.Context, kind results.ConsumerKind, positions TopicPositions) (Attempts, error)
+	Read(ctx context.Context, status results.ConsumerStatus, positions TopicPositions) (Attempts, error)
 }
 
 // TopicPositions has the positions of a group by topic.
@@ -36,11 +36,12 @@ type TopicPositions map[string]map[Queue]Position
 // Attempts counts the messages that a group did not process at the first attempt.
 type Attempts struct {
 	results.Failures
-	// Of the Failed messages, Retrying still wait, Discarded are dead letters, and the rest were processed.
+	// Of the Failed messages, Retrying still wait, Discarded are dead letters or dropped, and the rest were processed.
 	Retrying, Discarded int64
 	OwnRetrying         *int64 // of Retrying, the run's own; nil if that is not known
 
-	InFlight      int64 // popped, and in their first attempt
+	InFlight      int64         // popped, and in their first attempt
+	LongestWait   time.Duration // of InFlight and Retrying, since the follower first saw them
 	HasPopped     bool
 	FailureDelay  time.Duration // how late a failure may show
 	CountsFetches bool          // see results.WatchedGroup

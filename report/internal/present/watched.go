@@ -73,6 +73,9 @@ func countFailures(l locale.Language, name string, runs []*results.Run) (items [
 		items = append(items, l.Sprintf("%s dead {letter|letters}", locale.Count(dead)))
 	}
 
+	if dropped, _ := sum(func(g results.WatchedGroup) *int64 { return &g.Dropped }); dropped > 0 {
+		items = append(items, l.Sprintf("%s dropped after the last retry", locale.Count(dropped)))
+	}
 	if waiting, _ := sum(func(g results.WatchedGroup) *int64 { return g.Unfinished }); waiting > 0 {
 		items = append(items, l.Sprintf("%s waiting for a retry", locale.Count(waiting)))
 	}

@@ -13,6 +13,9 @@ import (
 // maxAskedMembers bounds the members that are asked for their status. The instances of a service are alike.
 const maxAskedMembers = 3
 
+// defaultMaxRetries is what Java's client takes for a maxReconsumeTimes of -1.
+const defaultMaxRetries = 16
+
 // grpcClientID matches the IDs of Apache's gRPC clients: host@pid@index@time. Such a client does not answer a
 // request for its status, which would then block a thread of the broker for 10 s.
 var grpcClientID = regexp.MustCompile(`^[^@]+@\d+@\d+@[0-9a-z]+$`)
@@ -70,6 +73,12 @@ func summarizeStatus(infos []protocol.ConsumerRunningInfo, topic string) (status
 
 	if slices.Min(threads) == slices.Max(threads) {
 		status.Threads = threads[0]
+	}
+	if status.Kind == results.ConsumerPOP {
+		status.MaxRetries = new(defaultMaxRetries)
+		if n, err := strconv.Atoi(infos[0].Properties["maxReconsumeTimes"]); err == nil && n >= 0 {
+			status.MaxRetries = &n
+		}
 	}
 	if calls > 0 {
 		status.MinHandlerMillis = millis / calls

@@ -37,6 +37,8 @@ type attemptTable struct {
 	group  string
 	topics map[string]bool // that are watched
 	start  time.Time       // zero while the records from before the start are replayed
+	// maxRetries is the attempt after which the client drops a message, or nil if it does not.
+	maxRetries *int
 
 	popped   map[slot]*poppedMessage
 	fetched  map[protocol.MessageQueue]int64 // the offset after the last popped message
@@ -45,7 +47,9 @@ type attemptTable struct {
 
 	failed, retries             int64
 	deadLetters, ownDeadLetters int64
-	discarded                   int64 // of failed, the dead letters
+	dropped, ownDropped         int64
+	discarded                   int64         // of failed, those that are dead letters or dropped
+	longestWait                 time.Duration // in the latest round
 }
 
 // slot is the place of a message.
@@ -72,6 +76,7 @@ const (
 // poppedMessage has at least one checkpoint without an acknowledgement.
 type poppedMessage struct {
 	open      []int64   // the pop times of those checkpoints
+	since     time.Time // the end of the round in which it was first seen
 	halfway   int64     // the middle of its latest invisible time, by the broker's clock
 	deadline  time.Time // see maxReviveDelay
 	hasFailed bool      // the consumer has rejected it
@@ -80,11 +85,15 @@ type poppedMessage struct {
 
 // retryingMessage has failed, and was seen in the schedule topic or in a retry topic.
 type retryingMessage struct {
-	attempt  int32 // the reconsumeTimes of its latest copy
-	at       slot  // of that copy; zero while it is in the schedule topic
-	isNew    bool  // it has first failed since the start
+	attempt  int32     // the reconsumeTimes of its latest copy
+	at       slot      // of that copy; zero while it is in the schedule topic
+	since    time.Time // as in poppedMessage
+	isNew    bool      // it has first failed since the start
 	isOwn    bool
 	isPassed bool // it seemed processed in the previous round
+	// isUncounted says that POP has revived it once more. That is a retry only if a handler gets it: after the
+	// last retry, the proxy or the client discards the next copy.
+	isUncounted bool
 }
 
 func newAttemptTable(group string, topics []string) *attemptTable {
@@ -138,8 +147,8 @@ func (t *attemptTable) addCheckpoint(broker string, ck *protocol.PopCheckpoint, 
 		isRejection := ck.PopTime < p.halfway || ck.InvisibleTime <= directInvisibleTime
 		if isRejection && !p.hasFailed {
 			p.hasFailed = true
-			t.retries++
 			if t.topics[ck.Topic] {
+				t.retries++
 				t.failed++
 			}
 		}
@@ -215,32 +224,54 @@ func (t *attemptTable) addRetry(c failedCopy, isFresh bool) {
 	}
 
 	// A copy that POP has revived replaces one whose checkpoint is still open.
-	var replaced *poppedMessage
 	r := t.retrying[c.id]
 	switch {
 	case r == nil:
-		replaced = t.takeFirstPop(c)
-		r = &retryingMessage{isOwn: c.isOwn, isNew: c.isOwn || replaced != nil || (isFresh && c.attempt == 1)}
-		t.retrying[c.id] = r
-		if r.isNew && !replaced.wasRejected() {
-			t.failed++
-		}
-	case c.attempt > r.attempt:
-		replaced = t.popped[r.at]
+		r = t.addFirstRetry(c, isFresh)
+	case c.attempt > r.attempt && c.firstPopTime != 0:
 		delete(t.popped, r.at)
+		t.countDelivered(r)
+		r.isUncounted = true
+	case c.attempt > r.attempt:
+		t.retries++
 	case c.attempt < r.attempt || c.at == slot{}:
 		return // the topics were read in another order than they were written
 	}
 
-	if c.attempt > r.attempt && (isFresh || r.isNew) && !replaced.wasRejected() {
-		t.retries++
-	}
 	r.attempt = c.attempt
 	r.at = c.at
 	r.isPassed = false
 }
 
-// wasRejected reports whether addCheckpoint has already counted the failure. p may be nil.
+// addFirstRetry is addRetry for a message that is not in retrying yet.
+func (t *attemptTable) addFirstRetry(c failedCopy, isFresh bool) *retryingMessage {
+	original := t.takeFirstPop(c)
+	r := &retryingMessage{isOwn: c.isOwn, isNew: c.isOwn || original != nil || (isFresh && c.attempt == 1)}
+	t.retrying[c.id] = r
+	if original != nil {
+		r.since = original.since
+	}
+
+	switch {
+	case original.wasRejected(): // addCheckpoint has counted it
+	case r.isNew:
+		t.failed++
+		t.retries++
+	case isFresh:
+		t.retries++
+	}
+	return r
+}
+
+// countDelivered records that the latest copy of a message has reached a handler.
+func (t *attemptTable) countDelivered(r *retryingMessage) {
+	if r.isUncounted {
+		t.retries++
+	}
+	r.isUncounted = false
+}
+
+// wasRejected accepts nil.
 func (p *poppedMessage) wasRejected() bool { return p != nil && p.hasFailed }
 
 // takeFirstPop removes and returns the original of a revived copy, or returns nil. The copy names only the
@@ -286,22 +317,51 @@ func (t *attemptTable) addDeadLetter(c failedCopy) {
 	}
 }
 
-// endRound removes the messages that were processed. committed has the group's offsets in its retry
+// endRound removes the messages that the group is done with. committed has the group's offsets in its retry
 // topics, from before the records of this round were read.
 func (t *attemptTable) endRound(committed map[protocol.MessageQueue]int64, now time.Time) {
+	t.longestWait = 0
 	for at, p := range t.popped {
+		p.since = cmp.Or(p.since, now)
 		if now.After(p.deadline) {
 			delete(t.popped, at)
+		} else if t.topics[at.Topic] {
+			t.longestWait = max(t.longestWait, now.Sub(p.since))
 		}
 	}
 
-	// The record of another failure can become readable just after the offset has moved, so it takes two rounds.
 	for id, r := range t.retrying {
+		r.since = cmp.Or(r.since, now)
+		if r.isNew {
+			t.longestWait = max(t.longestWait, now.Sub(r.since))
+		}
+		if t.popped[r.at].wasRejected() {
+			t.countDelivered(r)
+		}
+
+		// The record of another failure can become readable just after the offset has moved, so it takes two rounds.
 		isPassed := r.at.offset < committed[r.at.MessageQueue] && t.popped[r.at] == nil
 		if isPassed && r.isPassed {
-			delete(t.retrying, id)
+			t.finish(id, r)
 		}
 		r.isPassed = isPassed
+	}
+}
+
+// finish removes a message whose latest copy was committed or acknowledged.
+func (t *attemptTable) finish(id string, r *retryingMessage) {
+	delete(t.retrying, id)
+	if t.maxRetries == nil || int(r.attempt) <= *t.maxRetries {
+		t.countDelivered(r)
+		return
+	}
+
+	t.dropped++
+	if r.isOwn {
+		t.ownDropped++
+	}
+	if r.isNew {
+		t.discarded++
 	}
 }
 

@@ -73,8 +73,10 @@ func (o *ClientOnlyAdmin) Follow(group string, topics []string, isOwn func(*driv
 
 // Read implements driver.GroupFollower.
 func (f *follower) Read(
-	ctx context.Context, kind results.ConsumerKind, positions driver.TopicPositions,
+	ctx context.Context, status results.ConsumerStatus, positions driver.TopicPositions,
 ) (none driver.Attempts, err error) {
+	kind := status.Kind
+	f.table.maxRetries = status.MaxRetries
 	if err := f.findMasters(ctx); err != nil {
 		return none, err
 	}
@@ -398,10 +400,13 @@ func (f *follower) summarize(kind results.ConsumerKind, positions driver.TopicPo
 			Retries:        new(t.retries),
 			DeadLetters:    new(t.deadLetters),
 			OwnDeadLetters: new(t.ownDeadLetters),
+			Dropped:        t.dropped,
+			OwnDropped:     t.ownDropped,
 		},
 		Retrying:      retrying,
 		OwnRetrying:   &own,
 		Discarded:     t.discarded,
+		LongestWait:   t.longestWait,
 		HasPopped:     len(t.fetched) > 0,
 		CountsFetches: f.hasOverflowed && len(t.fetched) > 0,
 	}

@@ -22,6 +22,7 @@ type Sample struct {
 	Retrying     float64       `json:",omitzero"` // of the backlog, the messages that wait for a retry
 	InFlight     int64         `json:",omitzero"` // of the backlog, the messages that the members have popped
 	QueuesBehind int           `json:",omitzero"`
+	LongestWait  time.Duration `json:"-"` // the age of the oldest unprocessed message
 	CommitWait   time.Duration `json:"-"` // see results.OffsetReads.CommitMillis
 }
 

@@ -36,7 +36,7 @@ func (n *troubledNeighbor) Follow(string, []string, func(*driver.Received) bool)
 	return n
 }
 
-func (*troubledNeighbor) Read(context.Context, results.ConsumerKind, driver.TopicPositions) (driver.Attempts, error) {
+func (*troubledNeighbor) Read(context.Context, results.ConsumerStatus, driver.TopicPositions) (driver.Attempts, error) {
 	return driver.Attempts{}, nil
 }
 

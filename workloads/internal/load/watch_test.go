@@ -32,7 +32,7 @@ type application struct {
 func startApplication(t *testing.T) *application {
 	t.Helper()
 
-	app := &application{Cluster: start(t, refbroker.Config{})}
+	app := &application{Cluster: start(t, refbroker.Config{Broker: map[string]string{"messageDelayLevel": "1s"}})}
 	cfg := configFor(t, wire.Name, []string{app.NameServer()}, nil)
 	app.admin = cfg.Admin.(*wire.Admin)
 	if _, err := app.admin.CreateTopics(t.Context(), []string{"shop%orders", "shop%payments"}, 2, ""); err != nil {
@@ -161,6 +161,31 @@ func TestWatchLeavesApplicationAlone(t *testing.T) {
 	rewind := &workloads.Rewind{Group: "replay", Back: 72 * time.Hour}
 	rewinding.Plan.Phases[0].Events = []workloads.Event{{At: 200 * time.Millisecond, Rewind: rewind}}
 	runWatching(rewinding)
+}
+
+func TestWatchCountsDeadLetters(t *testing.T) {
+	t.Parallel()
+
+	app := startApplication(t)
+	cfg := app.config(t, "topics: {orders: }\nwatch: {app: , failing: }")
+	reject := func(*driver.Received) error { return errors.New("cannot parse") }
+	app.join(t, cfg.Driver, driver.ConsumerConfig{Group: "shop%failing", MaxReconsume: 1, Handle: reject})
+
+	r, err := load.Run(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for name, want := range map[string]int64{"app": 0, "failing": r.Ledger.Acked} {
+		for _, metric := range results.FailureCounts {
+			if got, ok := (&results.Record{Run: *r}).GroupMetric(metric, "", name); !ok || int64(got) != want {
+				t.Errorf("%s.%s is %v (%v), want %d", name, metric, got, ok, want)
+			}
+		}
+	}
+	if missed := r.MissedThresholds(); len(missed) != 1 || missed[0].Expression != "failing.ownDeadLetters == 0" {
+		t.Errorf("the missed thresholds are %+v", missed)
+	}
 }
 
 func TestWatchErrors(t *testing.T) {

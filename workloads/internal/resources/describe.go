@@ -75,5 +75,6 @@ var actionTexts = map[Action]i18n.Message{
 	Consume:      i18n.Coded("action.consume", "consume"),
 	ResetOffsets: i18n.Coded("action.resetOffsets", "reset offsets"),
 	Watch:        i18n.Coded("action.watch", "read offsets"),
+	ReadRetries:  i18n.Coded("action.readRetries", "read retries and dead letters"),
 	Delete:       i18n.Coded("action.delete", "delete"),
 }

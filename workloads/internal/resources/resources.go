@@ -76,7 +76,10 @@ const (
 	Consume      Action = "consume"      // a topic
 	ResetOffsets Action = "resetOffsets" // of a consumer group
 	Watch        Action = "watch"        // read the offsets of a topic or group, and the members
-	Delete       Action = "delete"
+	// ReadRetries asks the members of a group for their status, and reads its retries and dead letters. Pending retries and
+	// POP's acknowledgements are in system topics.
+	ReadRetries Action = "readRetries"
+	Delete      Action = "delete"
 )
 
 // Purpose says why a run has a resource that its workload does not name.
@@ -168,7 +171,7 @@ func List(plan *workloads.Plan, p Policy) Set {
 		all = append(all, p.consumerGroup(plan, &plan.Consumers[i]))
 	}
 	for _, watched := range plan.Watched {
-		group := p.existing(ConsumerGroup, watched.Name, Watch)
+		group := p.existing(ConsumerGroup, watched.Name, Watch, ReadRetries)
 		group.Topic = watched.Topic
 		all = append(all, group)
 	}

@@ -34,7 +34,7 @@ func TestEachResourceHasItsOwner(t *testing.T) {
 	const want = `The run uses these existing resources:
   topic orders: read offsets
   trace topic traces: send
-  consumer group warehouse: read offsets
+  consumer group warehouse: read offsets, read retries and dead letters
 The run has these resources of its own:
   topic rmqbench-loadtest-ID-0 … rmqbench-loadtest-ID-29: create, send, consume, delete
   producer group rmqbench-producer-p-ID: join

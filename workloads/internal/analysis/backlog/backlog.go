@@ -115,7 +115,11 @@ func describeWatched(group *results.GroupProgress, samples, whole history.Curve)
 		return
 	}
 
+	// The run has measured the wait in each queue, but only since its start. The curve also dates an older backlog.
 	var longest time.Duration
+	if measured := group.Trend.MaxWaitMillis; measured != nil {
+		longest = time.Duration(*measured) * time.Millisecond
+	}
 	arrivals := withEarlierArrivals(whole)
 	for _, s := range samples {
 		if s.Backlog >= 1 {

@@ -80,7 +80,7 @@ func (w watchedGroup) countArrivals() (n float64) {
 
 func (w watchedGroup) isFailing() bool {
 	own := w.summary.OwnDeadLetters
-	return (own != nil && *own > 0) || float64(w.summary.Failed) > notableFailures*w.countArrivals()
+	return (own != nil && *own > 0) || w.summary.OwnDropped > 0 || float64(w.summary.Failed) > notableFailures*w.countArrivals()
 }
 
 func (w watchedGroup) explainFailures() results.Finding {

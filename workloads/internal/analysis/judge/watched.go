@@ -26,11 +26,12 @@ func (c *Case) watchedBy(threshold workloads.Threshold) (all []results.WatchedGr
 // evaluateFailures evaluates a threshold for which isOfFailures is true. Like a count of the ledger, it is
 // proven only if it would also hold with every message of the run whose fate is not known.
 func (c *Case) evaluateFailures(threshold workloads.Threshold) evaluation {
-	var count int64
+	var count, dropped int64
 	var uncounted []string
 	isCovered := false
 	for _, group := range c.groupsOf(threshold) {
 		isCovered = true
+		dropped += group.Failures.CountDropped(threshold.Metric)
 		if n := group.Failures.Count(threshold.Metric); n != nil {
 			count += *n
 		} else {
@@ -38,7 +39,12 @@ func (c *Case) evaluateFailures(threshold workloads.Threshold) evaluation {
 		}
 	}
 
-	result := newEvaluation(threshold, float64(count), FormatValue(threshold, float64(count)))
+	result := newEvaluation(threshold, float64(count+dropped), FormatValue(threshold, float64(count)))
+	if dropped > 0 {
+		result.Actual = i18n.Coded("actual.dropped", "the POP client dropped %s {message|messages} after the last retry, "+
+			"and made %s dead {letter|letters}", i18n.Count(dropped), i18n.Count(count))
+	}
+
 	switch {
 	case !isCovered:
 		return nothingToCheck(threshold)

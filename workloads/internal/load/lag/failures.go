@@ -9,6 +9,7 @@ import (
 
 // addAttempts takes what a reading shows of the messages that the offsets have passed without processing.
 func (t *OffsetTracker) addAttempts(r *reading, attempts driver.Attempts) {
+	r.wait = max(r.wait, attempts.LongestWait)
 	r.inFlight = attempts.InFlight
 	r.retrying = float64(attempts.Retrying)
 	r.consumed -= float64(attempts.Retrying - t.attempts.Retrying)
@@ -23,13 +24,19 @@ func (t *OffsetTracker) addAttempts(r *reading, attempts driver.Attempts) {
 // UpdateStatus takes what the members have said about themselves.
 func (t *OffsetTracker) UpdateStatus(status results.ConsumerStatus) {
 	if t.start.IsZero() { // their statistics are about another load
-		status = results.ConsumerStatus{Kind: status.Kind, Threads: status.Threads}
+		status = results.ConsumerStatus{Kind: status.Kind, Threads: status.Threads, MaxRetries: status.MaxRetries}
 	}
 	t.status.Update(status)
 }
 
-// Kind returns how the group consumes, as far as that is known.
-func (t *OffsetTracker) Kind() results.ConsumerKind {
+// Status returns how the group consumes, as far as its members or the brokers have shown that.
+func (t *OffsetTracker) Status() results.ConsumerStatus {
+	status := t.status
+	status.Kind = t.kind()
+	return status
+}
+
+func (t *OffsetTracker) kind() results.ConsumerKind {
 	switch {
 	case t.status.Kind != "", !t.attempts.HasPopped && !t.client.Pops:
 		return t.status.Kind
@@ -75,12 +82,11 @@ func (t *OffsetTracker) mayHideFailures() bool {
 func (t *OffsetTracker) Summarize(name string) results.WatchedGroup {
 	group := results.WatchedGroup{
 		Name:           name,
-		ConsumerStatus: t.status,
+		ConsumerStatus: t.Status(),
 		Failures:       t.attempts.Since(t.failuresAtStart),
 		CountsFetches:  t.attempts.CountsFetches && t.sample.Consumed > 0,
 		Unreadable:     t.attempts.Unreadable,
 	}
-	group.Kind = t.Kind()
 
 	wasReadInLastPhase := t.currentPhase == len(t.phases)-1
 	group.MayFailUnseen = t.attempts.OwnRetrying != nil && t.mayHideFailures()

@@ -220,6 +220,7 @@ func (t *OffsetTracker) passResolved() {
 			Backlog:      r.backlog + r.retrying,
 			Retrying:     r.retrying,
 			InFlight:     r.inFlight,
+			LongestWait:  r.wait,
 			Members:      r.members,
 			QueuesBehind: r.queuesBehind,
 		}
@@ -323,7 +324,7 @@ func (t *OffsetTracker) Describe(phase int, length time.Duration, out *results.G
 	t.tracker.Describe(phase, out)
 	out.Offsets = &results.OffsetReads{
 		Queues:       len(t.queues),
-		Pops:         t.client.Pops || t.Kind().Pops(),
+		Pops:         t.client.Pops || t.kind().Pops(),
 		Filters:      t.client.Filters,
 		PollMillis:   t.poll.Milliseconds(),
 		UnreadMillis: t.phases[phase].unread.Milliseconds(),
@@ -333,6 +334,9 @@ func (t *OffsetTracker) Describe(phase int, length time.Duration, out *results.G
 	out.Failures = t.failuresUntil(phase).Since(t.failuresUntil(phase - 1))
 	if out.Watched && !t.hidesMembers() {
 		out.Members = t.phases[phase].members
+	}
+	if out.Trend != nil && out.Watched {
+		out.Trend.MaxWaitMillis = new(t.tracker.series[phase].maxWait.Milliseconds())
 	}
 	if out.Trend != nil {
 		t.describeCatchUp(phase, length, out)

@@ -34,6 +34,7 @@ type reading struct {
 	retrying          float64 // messages that the offsets have passed, and that wait for a retry
 	inFlight          int64
 	queuesBehind      int
+	wait              time.Duration // of the oldest unprocessed message
 
 	commitWaits time.Duration // the sum over the commits that have resolved the reading
 	commits     int
@@ -57,6 +58,9 @@ type queue struct {
 	history  []queueReading
 	resolved int
 	consumed float64
+
+	// arrivals says when the messages after consumed came.
+	arrivals arrivalLog
 
 	committed int64 // in the latest reading
 	// highest is the highest committed offset. It ignores the outdated commit of a member that has lost the queue.
@@ -91,6 +95,7 @@ func newQueue(r *reading, position driver.Position, poll time.Duration) *queue {
 		turnaround:   noTurnaround,
 	}
 
+	q.arrivals.add(r.at, float64(position.Max))
 	q.updateDelay(0)
 	r.backlog += float64(q.lag())
 	return q
@@ -108,6 +113,7 @@ func (q *queue) isBehind() bool { return q.delay > q.poll*5/2 }
 func (q *queue) add(r *reading, position driver.Position, isAfterGap bool) {
 	r.arrived += float64(max(0, position.Max-q.end()))
 	r.unresolved++
+	q.arrivals.add(r.at, float64(position.Max))
 	q.history = append(q.history, queueReading{r, float64(position.Max)})
 	latest := len(q.history) - 1
 
@@ -210,6 +216,7 @@ func (q *queue) resolveUntil(last int) {
 
 		r.consumed += position - q.consumed
 		r.backlog += max(0, r.end-position)
+		r.wait = max(r.wait, q.arrivals.advance(position, r.at))
 		r.unresolved--
 		if (wasBehind || q.isBehind()) && position < r.end {
 			r.queuesBehind++

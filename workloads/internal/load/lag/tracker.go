@@ -124,11 +124,13 @@ type series struct {
 
 	// These cover the samples that were not kept as well.
 	maxBacklog    float64
+	maxWait       time.Duration
 	maxCommitWait time.Duration
 }
 
 func (s *series) add(sample history.Sample) {
 	s.maxBacklog = max(s.maxBacklog, sample.Backlog)
+	s.maxWait = max(s.maxWait, sample.LongestWait)
 	s.maxCommitWait = max(s.maxCommitWait, sample.CommitWait)
 
 	n := len(s.samples)

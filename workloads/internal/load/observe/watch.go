@@ -423,9 +423,9 @@ func (w *OffsetWatcher) fetchOffsets(ctx context.Context, g *observedGroup) (off
 	offsets.At = began.Add(w.clock.Since(began) / 2)
 
 	if g.isWatched {
-		var kind results.ConsumerKind
-		w.collector.View(func(a *accounting.Aggregator) { kind = a.OffsetsOf(g.name).Kind() })
-		if offsets.Attempts, err = g.follower.Read(ctx, kind, byTopic); err != nil {
+		var status results.ConsumerStatus
+		w.collector.View(func(a *accounting.Aggregator) { status = a.OffsetsOf(g.name).Status() })
+		if offsets.Attempts, err = g.follower.Read(ctx, status, byTopic); err != nil {
 			return offsets, err
 		}
 		g.countsFetches = offsets.Attempts.CountsFetches
