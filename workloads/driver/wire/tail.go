@@ -3,9 +3,9 @@ package wire
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
 )
@@ -53,7 +53,7 @@ func (t *tail) fetchEnds(ctx context.Context, addr string) error {
 	case isRefusal(err):
 		t.isRefused = true
 	case err != nil:
-		return fmt.Errorf("%s: %w", t.topic, err)
+		return i18n.Errorf("%s: %w", t.topic, err)
 	}
 
 	t.ends = ends
@@ -141,7 +141,7 @@ func (t *tail) pullNew(ctx context.Context, addr string) error {
 		for t.next[id] < end {
 			header, resp, err := t.admin.pullTagged(ctx, protocol.ToolsGroup, q, t.next[id], defaultPullBatch, t.tags)
 			if err != nil {
-				return fmt.Errorf("%s: %w", t.topic, err)
+				return i18n.Errorf("%s: %w", t.topic, err)
 			}
 			if header.NextBeginOffset <= t.next[id] {
 				break // the record is not readable yet
@@ -149,7 +149,7 @@ func (t *tail) pullNew(ctx context.Context, addr string) error {
 
 			t.next[id] = min(end, header.NextBeginOffset)
 			if err := t.passRecords(resp.Body, q.MessageQueue, end); err != nil {
-				return fmt.Errorf("%s: %w", t.topic, err)
+				return i18n.Errorf("%s: %w", t.topic, err)
 			}
 		}
 	}
