@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build release test-release test-java-short dist image-dev test test-e2e test-hostile test-combinations test-java test-differential test-differential-short test-other-systems test-browser test-guides test-kubernetes test-diagnosis test-capacity test-application test-service vet cross portable race race-core lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-regressions sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
+.PHONY: build release test-release test-java-short dist image-dev test test-e2e test-hostile test-combinations test-java test-differential test-differential-short test-other-systems test-browser test-guides test-kubernetes test-diagnosis test-capacity test-application test-service test-service-capacity vet cross portable race race-core lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-regressions sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -99,6 +99,10 @@ test-application: ## the outages that client-java reports, against a plain log a
 test-service: ## what a run says about a watched service, against the service's own log; needs Java; ONLY=go-pop selects, KEEP=DIR keeps the runs, RECORD=1 records them, RMQBENCH=FILE tests another build
 	@cd test/service && $(GO) test -vet=off -tags java -timeout 0 -v -run 'TestTrials/($(value ONLY))' -trials $(or $(TRIALS),10) \
 	  -keep '$(abspath $(KEEP))' -program '$(abspath $(RMQBENCH))' $(if $(RECORD),-record)
+
+test-service-capacity: ## the limit that `capacity` finds for a service, against the service's own log; needs Java; ONLY and KEEP as above
+	@cd test/service && $(GO) test -vet=off -tags java -timeout 0 -v -run 'TestCapacity/($(value ONLY))' -trials $(or $(TRIALS),10) \
+	  -keep '$(abspath $(KEEP))' -program '$(abspath $(RMQBENCH))'
 
 vet: ## vet with every build tag, so that no test stops compiling unnoticed
 	$(GO) vet -tags e2e,java,soak,browser,kubernetes,diagnosis,capacity,application,guides,differential,release ./...

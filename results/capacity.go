@@ -207,7 +207,7 @@ type PlanBasis struct {
 // GroupSize is what the rate of a consumer group depends on. Serial and Broadcast are as in GroupTopology.
 type GroupSize struct {
 	Members   int  `json:"members"`
-	Threads   int  `json:"threads,omitempty"` // of each member; absent for a watched group
+	Threads   int  `json:"threads,omitempty"` // of each member; absent if a watched group does not say it
 	Queues    int  `json:"queues,omitempty"`  // on all brokers together; absent if any member can read any queue
 	Serial    bool `json:"serial,omitempty"`
 	Broadcast bool `json:"broadcast,omitempty"`

@@ -202,7 +202,11 @@ func newHeadlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	case plan.Group != nil && c.Result.Finding != nil && !plan.Group.Broadcast:
 		note := l.Sprintf("in %s, for %s with %s headroom",
 			locale.Clean(c.Result.Finding.Where), locale.Rate(plan.Target), formatShare(c.Inputs.Headroom, 1))
-		all = append(all, doc.Headline{Label: l.Sprintf("Members needed"), Value: strconv.Itoa(plan.Group.Members), Note: note})
+		needed := doc.Headline{Label: l.Sprintf("Members needed"), Value: strconv.Itoa(plan.Group.Members), Note: note}
+		if plan.Group.Serial && plan.Group.Queues > c.Basis.Groups[c.Result.Finding.Where].Queues {
+			needed = doc.Headline{Label: l.Sprintf("Queues needed"), Value: strconv.Itoa(plan.Group.Queues), Note: note}
+		}
+		all = append(all, needed)
 	}
 	return all
 }
@@ -349,6 +353,9 @@ func describeChange(l locale.Language, c *results.Capacity) string {
 		return l.Sprintf("look at the monitoring of the brokers and of the network for the time of this test")
 	case plan != nil && plan.Group != nil:
 		return describeGroupChange(l, c)
+	case plan != nil && plan.ServiceFactor > 0 && finding.Size != nil: // the finding's size is for the rate of one step
+		return l.Sprintf("give %s %.1f times as many threads or members, and repeat the search",
+			locale.Clean(finding.Where), plan.ServiceFactor)
 	case plan != nil && plan.NeededBrokers > 0 && plan.Masters > c.Brokers:
 		return l.Sprintf("run %d {broker|brokers} instead of %d", plan.Masters, max(1, c.Brokers))
 	case plan != nil && plan.NeededBrokers > 0:

@@ -99,7 +99,8 @@ func copySearch(plan *workloads.Plan, thresholds []workloads.Threshold, rec *res
 	limit.Findings = slices.DeleteFunc(findingsOfLoad(rec), func(f results.Finding) bool {
 		// The backlog of a group builds up over several steps. Sends that have not piled up yet say too little about a limit.
 		step := steps[f.Phase]
-		isGroupBehind := isOfGroup(f.Cause) && step.Rate > search.Rate
+		isServiceLimit := search.Miss != nil && search.Miss.OfService // it has one finding for all steps
+		isGroupBehind := isOfGroup(f.Cause) && (step.Rate > search.Rate || isServiceLimit)
 		return step.Miss == nil && !isGroupBehind
 	})
 	return limit
@@ -367,7 +368,8 @@ func describeGroups(run *results.Run, topology results.Topology) map[string]resu
 			continue
 		}
 
-		size := results.GroupSize{Members: g.Members.Max}
+		status := run.WatchedGroup(g.Name)
+		size := results.GroupSize{Members: g.Members.Max, Threads: status.Threads, Serial: status.Kind == results.ConsumerOrderly}
 		if !g.Offsets.Pops {
 			size.Queues = g.Offsets.Queues
 		}

@@ -25,7 +25,9 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 		plan.NeededBrokers = roundUp(float64(plan.Masters) * factor)
 		plan.Masters = plan.NeededBrokers + 1
 	case results.BottleneckConsumers:
-		if size, isKnown := c.Basis.Groups[c.Result.Finding.Where]; isKnown && size.Members > 0 {
+		// The finding about a service has no size if a larger group would not help, as with a hot key.
+		mayHelp := !c.IsAboutService() || c.Result.Finding.Size != nil
+		if size := c.Basis.Groups[c.Result.Finding.Where]; mayHelp && size.Members > 0 {
 			plan.Group = sizeGroup(size, max(1, factor))
 		}
 	}
@@ -51,6 +53,8 @@ func sizeGroup(had results.GroupSize, factor float64) *results.GroupSize {
 		needs.Threads = roundUp(float64(had.Threads) * factor)
 	case had.Queues == 0: // any member can read any queue
 		needs.Members = roundUp(float64(had.Members) * factor)
+	case had.Serial && had.Threads == 0: // its client has a thread for each queue
+		needs.Queues = roundUp(float64(had.Queues) * factor)
 	case had.Serial && had.Members*had.Threads >= had.Queues: // each queue already has a thread of its own
 		needs.Queues = roundUp(float64(had.Queues) * factor)
 		needs.Members = max(had.Members, roundUp(float64(needs.Queues)/float64(had.Threads)))

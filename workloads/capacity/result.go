@@ -79,7 +79,8 @@ func findBottleneck(miss *results.Miss, findings []results.Finding) *results.Fin
 		switch {
 		case miss.OfService && f.Cause != results.CauseGenerator:
 			// Results and thresholds do not say which of a service's groups was too slow.
-			return isOfGroup(f.Cause) && (miss.OfResults || miss.Group == "" || f.Where == miss.Group)
+			isOfService := isOfGroup(f.Cause) || f.Cause == results.CauseFailingHandlers || f.Cause == results.CauseMemberLeft
+			return isOfService && (miss.OfResults || miss.Group == "" || f.Where == miss.Group)
 		case f.Cause == results.CauseGenerator:
 			return true
 		case miss.Kind == results.MissGenerator, f.Symptom == "": // without a symptom, a finding has cost nothing
