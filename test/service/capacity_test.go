@@ -141,8 +141,8 @@ func (tr *trial) checkSearch(found *results.Capacity, took time.Duration) {
 
 	if tr.intended == harmed {
 		tr.t.Logf("%s: %s after %.0f s: %s", tr.group, found.Verdict(), took.Seconds(), found.Problem)
-		if rate > 0 || found.Verdict() == results.ResultPass {
-			tr.t.Errorf("a service that processes nothing has a limit of %.1f/s", rate)
+		if rate > 0 || found.Problem.IsZero() {
+			tr.t.Errorf("want no limit and the reason, but the limit is %.1f/s", rate)
 		}
 		return
 	}

@@ -145,7 +145,9 @@ func copyConfirmation(plan *workloads.Plan, rec *results.Record, rate float64, p
 		c.Miss.OfService = slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool {
 			return t.Text == c.Miss.Threshold.Expression && plan.IsAboutService(t)
 		})
-		c.Miss.Throughput = rate * findShareConsumed(run, c.Miss.Threshold)
+		if !c.Miss.OfService { // one miss of a rate that a service has sustained may be a hiccup
+			c.Miss.Throughput = rate * findShareConsumed(run, c.Miss.Threshold)
+		}
 		c.Findings = findingsOfLoad(rec)
 	case result == results.ResultInvalid:
 		c.Miss = &results.Miss{Kind: results.MissGenerator, Rate: rate}
@@ -167,11 +169,15 @@ func copyConfirmation(plan *workloads.Plan, rec *results.Record, rate float64, p
 func findSlowestGroup(plan *workloads.Plan, run *results.Run, rate float64) (slowest *results.Miss) {
 	// A smaller shortfall may be a chance burst, and a shorter one a stall.
 	const maxShare, minLength = 0.8, 2 * time.Second
+	busiest, _ := plan.PeakPhase()
 
 	for phase, group := range run.GroupsIn(results.MetricLagGrowth, "", "") {
 		o := group.Overload
 		isClear := o.IsLasting() && o.Millis >= minLength.Milliseconds() && o.Rate > 0 && o.Rate <= maxShare*o.Inflow
-		if !isClear || isDisturbed(plan, phase.Name, group.Name) {
+
+		// A service has just sustained the traffic of the peak phase, and the workload cannot slow it down.
+		wasHeld := group.Watched && plan.LoadsApplication() && phase.Name == busiest.Name
+		if !isClear || wasHeld || isDisturbed(plan, phase.Name, group.Name) {
 			continue
 		}
 

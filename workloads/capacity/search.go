@@ -325,11 +325,15 @@ func (s *Search) execute(ctx context.Context, job *runner.Job) (*results.Record,
 
 	job = job.WithOut(s.nextRunDir())
 	observer := &runObserver{next: s.listener.RunStarting(job), stepEnded: s.listener.StepEnded}
+	began := time.Now()
 	rec, problem := s.nodes.Run(ctx, job, observer)
 	s.listener.RunEnded(runner.Result{Job: job, Record: rec, Err: problem})
 
 	if rec != nil {
-		s.spent += time.Since(observer.loadBegan)
+		if !job.Plan.LoadsApplication() { // the wait for a service to catch up is part of the search
+			began = observer.loadBegan
+		}
+		s.spent += time.Since(began)
 		s.record.SendsOnly = s.record.SendsOnly || (job.Plan.Search == nil && rec.Run.Verdict.SendsOnly)
 		s.record.Abort = findAbort(job.Plan, rec)
 		if s.record.Violation.IsZero() {
