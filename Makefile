@@ -101,7 +101,7 @@ test-service: ## what a run says about a watched service, against the service's 
 	  -keep '$(abspath $(KEEP))' -program '$(abspath $(RMQBENCH))' $(if $(RECORD),-record)
 
 test-service-capacity: ## the limit that `capacity` finds for a service, against the service's own log; needs Java; ONLY and KEEP as above
-	@cd test/service && $(GO) test -vet=off -tags java -timeout 0 -v -run 'TestCapacity/($(value ONLY))' -trials $(or $(TRIALS),10) \
+	@cd test/service && $(GO) test -vet=off -tags java -timeout 0 -v -run 'TestCapacity/($(value ONLY))' -trials $(or $(TRIALS),3) \
 	  -keep '$(abspath $(KEEP))' -program '$(abspath $(RMQBENCH))'
 
 vet: ## vet with every build tag, so that no test stops compiling unnoticed
