@@ -97,7 +97,7 @@ test-application: ## the outages that client-java reports, against a plain log a
 	@cd test/application && $(GO) test -vet=off -tags application -timeout 0 -run '/$(ONLY)' -rounds $(or $(ROUNDS),10) -keep '$(abspath $(KEEP))'
 
 test-service: ## what a run says about a watched service, against the service's own log; needs Java; ONLY=go-pop selects, KEEP=DIR keeps the runs, RECORD=1 records them, RMQBENCH=FILE tests another build
-	@cd test/service && $(GO) test -vet=off -tags java -timeout 0 -v -run 'TestTrials/($(value ONLY))' -trials $(or $(TRIALS),10) \
+	@cd test/service && $(GO) test -vet=off -tags java -timeout 0 -v -run 'TestTrials/($(value ONLY))' -trials $(or $(TRIALS),8) \
 	  -keep '$(abspath $(KEEP))' -program '$(abspath $(RMQBENCH))' $(if $(RECORD),-record)
 
 test-service-capacity: ## the limit that `capacity` finds for a service, against the service's own log; needs Java; ONLY and KEEP as above

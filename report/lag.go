@@ -54,7 +54,7 @@ func keepingUpConclusion(l locale.Language, run *results.Run) Conclusion {
 	}
 
 	consumed := Headline{Label: l.Sprintf("Consumption rate"), Value: locale.Rate(rate), Note: note, Bad: fellBehind}
-	if run.WatchedGroup(g.Name).CountsFetches {
+	if !run.WatchedGroup(g.Name).IsProgressKnown() {
 		consumed.Label = l.Sprintf("Fetch rate")
 	}
 	return Conclusion{Question: QuestionKeepingUp, Value: rate, Headlines: []Headline{consumed}}
@@ -107,7 +107,7 @@ func progressCells(run *results.Run, g *results.GroupProgress) []any {
 	if g.Trend != nil {
 		cells[0] = ratePerSecond(g.Trend.Inflow)
 	}
-	if g.Trend != nil && !run.WatchedGroup(g.Name).CountsFetches {
+	if g.Trend != nil && run.WatchedGroup(g.Name).IsProgressKnown() {
 		cells[1] = ratePerSecond(g.Trend.Rate)
 	}
 	if g.MaxLag != nil {
@@ -147,7 +147,7 @@ func membersCell(g *results.GroupProgress) doc.Cell {
 }
 
 func waitCell(run *results.Run, g *results.GroupProgress) doc.Cell {
-	if g.Trend == nil || g.Trend.MaxWaitMillis == nil || run.WatchedGroup(g.Name).CountsFetches {
+	if g.Trend == nil || g.Trend.MaxWaitMillis == nil || !run.WatchedGroup(g.Name).IsProgressKnown() {
 		return doc.NoValue
 	}
 

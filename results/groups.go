@@ -56,10 +56,11 @@ type Growth struct {
 
 // Overload is the part of a phase in which the backlog of a group rose most.
 type Overload struct {
-	FromMillis int64 `json:"fromMillis"` // since the start of the phase
-	Millis     int64 `json:"millis"`
-	Open       bool  `json:"open,omitempty"` // the backlog was still rising at the end of the phase
-	Rise       int64 `json:"rise"`           // in messages
+	FromMillis   int64 `json:"fromMillis"` // since the start of the phase
+	Millis       int64 `json:"millis"`
+	Open         bool  `json:"open,omitempty"`         // the backlog was still rising at the end of the phase
+	Rise         int64 `json:"rise"`                   // in messages
+	RetryingRise int64 `json:"retryingRise,omitempty"` // of Rise, the messages that wait for a retry
 
 	// The following describe the longest part of the overload in which the number of members did not change.
 	Members    int     `json:"members"` // 0 while the group was paused, and -1 if they are not known
@@ -314,7 +315,7 @@ func (s metricSource) consumeRate() (float64, bool) {
 	millis := map[string]float64{}
 	weighted := map[string]float64{}
 	for _, g := range s.groups() {
-		if g.Trend != nil && g.Trend.Millis > 0 {
+		if g.Trend != nil && g.Trend.Millis > 0 && s.Run.WatchedGroup(g.Name).IsProgressKnown() {
 			millis[g.Name] += float64(g.Trend.Millis)
 			weighted[g.Name] += float64(g.Trend.Millis) * g.Trend.Rate
 		}

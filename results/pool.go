@@ -151,6 +151,7 @@ func (r *Record) addToPool(other *Record) error {
 	}
 
 	r.Run.Ledger.add(&other.Run.Ledger)
+	r.Run.Watched = nil // like the progress of groups, these cannot be combined
 
 	for _, o := range other.Run.Outages {
 		o.Events = slices.Clone(o.Events)

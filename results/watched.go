@@ -2,6 +2,9 @@ package results
 
 import "slices"
 
+// OffsetRateError is the share by which a rate can be wrong that was derived from committed offsets.
+const OffsetRateError = 0.05
+
 // WatchedGroup is what a whole run has found out about a consumer group of an application.
 type WatchedGroup struct {
 	Name string `json:"name"`
@@ -19,9 +22,14 @@ type WatchedGroup struct {
 	// CountsFetches says that the group may use POP, and that its acknowledgements could not be read. Its offsets
 	// move when it fetches, so its lag is a lower bound, and its rate an upper bound.
 	CountsFetches bool `json:"countsFetches,omitempty"`
+	// HidesFailures says that messages have failed, and that their retries could not be followed. That has the same effect.
+	HidesFailures bool `json:"hidesFailures,omitempty"`
 	// Unreadable has the topics that would have shown what is not known.
 	Unreadable []string `json:"unreadable,omitempty"`
 }
+
+// IsProgressKnown reports whether the rates of the group count only the messages that it has processed.
+func (g WatchedGroup) IsProgressKnown() bool { return !g.CountsFetches && !g.HidesFailures }
 
 // ConsumerKind says how an application consumes. It is empty if that is not known.
 type ConsumerKind string
@@ -84,17 +92,17 @@ type Failures struct {
 	OwnDropped int64 `json:"ownDropped,omitempty"`
 }
 
-// Since returns what was added to earlier counts of the same origin.
+// Since returns what was added to earlier counts of the same origin. A count that has become known since then was 0.
 func (f Failures) Since(earlier Failures) Failures {
 	subtract := func(a, b *int64) *int64 {
 		if a == nil || b == nil {
-			return nil
+			return a
 		}
-		return new(*a - *b)
+		return new(max(0, *a-*b))
 	}
 
 	return Failures{
-		Failed:         f.Failed - earlier.Failed,
+		Failed:         max(0, f.Failed-earlier.Failed),
 		Retries:        subtract(f.Retries, earlier.Retries),
 		DeadLetters:    subtract(f.DeadLetters, earlier.DeadLetters),
 		OwnDeadLetters: subtract(f.OwnDeadLetters, earlier.OwnDeadLetters),
@@ -151,7 +159,7 @@ func (s metricSource) failures() (sum float64, ok bool) {
 			return 0, false
 		}
 
-		sum += float64(*count)
+		sum += float64(*count + g.Failures.CountDropped(s.name))
 		ok = true
 	}
 	return sum, ok
@@ -159,7 +167,7 @@ func (s metricSource) failures() (sum float64, ok bool) {
 
 func (s metricSource) maxWait() (float64, bool) {
 	return pickValue(s.collectGroups(func(g *GroupProgress) (float64, bool) {
-		if g.Trend == nil || g.Trend.MaxWaitMillis == nil {
+		if g.Trend == nil || g.Trend.MaxWaitMillis == nil || !s.Run.WatchedGroup(g.Name).IsProgressKnown() {
 			return 0, false
 		}
 		return 1000 * float64(*g.Trend.MaxWaitMillis), true

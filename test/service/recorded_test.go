@@ -13,7 +13,7 @@ import (
 func TestRecordedServices(t *testing.T) {
 	archives, _ := filepath.Glob(archivePath("*"))
 	if len(archives) == 0 {
-		t.Skip("no trial is recorded")
+		t.Fatal("no trial is recorded")
 	}
 
 	for _, archive := range archives {

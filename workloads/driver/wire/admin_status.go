@@ -38,11 +38,14 @@ func (a *Admin) ConsumerStatus(ctx context.Context, group, topic string) (status
 	var infos []protocol.ConsumerRunningInfo
 	for _, member := range members[:min(len(members), maxAskedMembers)] {
 		request := &protocol.GetConsumerRunningInfoRequestHeader{ConsumerGroup: group, ClientID: member}
-		info, err := a.Node(r.readable[0].Addr).ConsumerRunningInfo(ctx, request)
-		if err != nil {
-			return status, err
+		var info protocol.ConsumerRunningInfo
+		if info, err = a.Node(r.readable[0].Addr).ConsumerRunningInfo(ctx, request); err == nil {
+			infos = append(infos, info)
 		}
-		infos = append(infos, info)
+	}
+
+	if len(infos) == 0 {
+		return status, err
 	}
 	return summarizeStatus(infos, topic), nil
 }

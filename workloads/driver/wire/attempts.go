@@ -39,6 +39,8 @@ type attemptTable struct {
 	start  time.Time       // zero while the records from before the start are replayed
 	// maxRetries is the attempt after which the client drops a message, or nil if it does not.
 	maxRetries *int
+	// prolongsEarly says that the consumer has acknowledged a message that it seemed to have rejected.
+	prolongsEarly bool
 
 	popped   map[slot]*poppedMessage
 	fetched  map[protocol.MessageQueue]int64 // the offset after the last popped message
@@ -144,7 +146,7 @@ func (t *attemptTable) addCheckpoint(broker string, ck *protocol.PopCheckpoint, 
 
 		// A consumer rejects a message by changing its invisible time. A proxy prolongs that time with the
 		// same request, but only shortly before the time runs out.
-		isRejection := ck.PopTime < p.halfway || ck.InvisibleTime <= directInvisibleTime
+		isRejection := (ck.PopTime < p.halfway && !t.prolongsEarly) || ck.InvisibleTime <= directInvisibleTime
 		if isRejection && !p.hasFailed {
 			p.hasFailed = true
 			if t.topics[ck.Topic] {
@@ -181,9 +183,25 @@ func (t *attemptTable) addAck(broker string, ack *protocol.PopAck) {
 		if i := slices.Index(p.open, ack.PopTime); i >= 0 {
 			p.open = slices.Delete(p.open, i, i+1)
 		}
+		if len(p.open) == 0 && p.hasFailed && !t.prolongsEarly {
+			t.withdrawRejections()
+		}
 		if len(p.open) == 0 {
 			delete(t.popped, at)
 		}
+	}
+}
+
+// withdrawRejections is for an application that prolongs the invisible time when it begins its work.
+// From now on, only a revived copy shows a failure.
+func (t *attemptTable) withdrawRejections() {
+	t.prolongsEarly = true
+	for at, p := range t.popped {
+		if p.hasFailed && t.topics[at.Topic] {
+			t.failed--
+			t.retries--
+		}
+		p.hasFailed = false
 	}
 }
 
@@ -205,6 +223,11 @@ func (t *attemptTable) describeCopy(m *protocol.Message, at slot) failedCopy {
 	topic, _ := protocol.Property(m.Properties, protocol.PropRetryTopic)
 	firstPop, _ := protocol.Property(m.Properties, protocol.PropFirstPopTime)
 	firstPopTime, _ := strconv.ParseInt(firstPop, 10, 64) // 0 if the property is absent
+
+	// An orderly consumer names the topic without its namespace.
+	if namespace, _, ok := strings.Cut(t.group, "%"); ok && t.topics[namespace+"%"+topic] {
+		topic = namespace + "%" + topic
+	}
 
 	return failedCopy{
 		id:           strings.Clone(cmp.Or(id, originID, strconv.FormatInt(m.PhysicalOffset, 10))),

@@ -69,6 +69,11 @@ func TestAttemptTable(t *testing.T) {
 			b.pop("T", 1, 60_000)
 			b.changeInvisibleTime(1, 51_000)
 		}},
+		"prolonged by the application": {counts{}, func(b *brokerLog) {
+			b.pop("T", 1, 60_000)
+			b.changeInvisibleTime(1, 5)
+			b.ack("T", 5)
+		}},
 		"rejected in the millisecond of its pop": {counts{failed: 1, retries: 1, retrying: 1}, func(b *brokerLog) {
 			b.pop("T", 1, 60_000)
 			b.changeInvisibleTime(1, 1)
@@ -139,12 +144,12 @@ func TestUnreadableTopicsLeaveCountsUnknown(t *testing.T) {
 	f.brokers["b"] = b
 
 	b.deadLetters.skipped = 3
-	if got := f.summarize(results.ConsumerConcurrent, nil); *got.DeadLetters != 3 || got.OwnDeadLetters != nil {
+	if got := f.summarize(results.ConsumerStatus{Kind: results.ConsumerConcurrent}, nil); *got.DeadLetters != 3 || got.OwnDeadLetters != nil {
 		t.Errorf("dead letters that could only be counted: %+v", got)
 	}
 
 	b.hasPops = true
-	if got := f.summarize(results.ConsumerPOP, nil); !got.CountsFetches || got.OwnRetrying != nil {
+	if got := f.summarize(results.ConsumerStatus{Kind: results.ConsumerPOP}, nil); !got.CountsFetches || got.OwnRetrying != nil {
 		t.Errorf("POP without checkpoints: %+v", got)
 	}
 }

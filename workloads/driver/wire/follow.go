@@ -40,6 +40,7 @@ type follower struct {
 
 	committed     map[protocol.MessageQueue]int64 // in the previous round
 	hasOverflowed bool                            // see maxFollowed
+	forgotten     int64                           // messages that were waiting for a retry then
 }
 
 // followedBroker has the tails at the master of one broker.
@@ -77,7 +78,7 @@ func (f *follower) Read(
 ) (none driver.Attempts, err error) {
 	kind := status.Kind
 	f.table.maxRetries = status.MaxRetries
-	if err := f.findMasters(ctx); err != nil {
+	if err := f.findMasters(ctx, kind); err != nil {
 		return none, err
 	}
 
@@ -107,21 +108,40 @@ func (f *follower) Read(
 		f.table.begin(time.Now())
 	}
 	f.table.endRound(retryOffsets, time.Now())
-	if len(f.table.popped)+len(f.table.retrying) > maxFollowed {
-		f.hasOverflowed = true
-		clear(f.table.popped)
-		clear(f.table.retrying)
-	}
+	f.limitMemory()
 
 	if err := f.findOwners(ctx); err != nil {
 		return none, err
 	}
-	return f.summarize(kind, positions), nil
+	return f.summarize(status, positions), nil
 }
 
-func (f *follower) findMasters(ctx context.Context) error {
-	for _, topic := range f.topics {
-		r, err := f.admin.completeRoute(ctx, topic)
+func (f *follower) limitMemory() {
+	if len(f.table.popped)+len(f.table.retrying) <= maxFollowed {
+		return
+	}
+
+	// A message that is forgotten may be counted again at its next retry, so only the first overflow adds any.
+	if !f.hasOverflowed {
+		_, f.forgotten, _ = f.table.countPending()
+	}
+	f.hasOverflowed = true
+	clear(f.table.popped)
+	clear(f.table.retrying)
+}
+
+func (f *follower) findMasters(ctx context.Context, kind results.ConsumerKind) error {
+	// An orderly consumer sends its dead letters to any broker that has its retry topic.
+	topics := f.topics
+	if kind == results.ConsumerOrderly {
+		topics = append(slices.Clip(topics), protocol.PrefixRetry+f.group)
+	}
+
+	for _, topic := range topics {
+		r, err := f.admin.nameServers.fetchRoute(ctx, topic)
+		if isRefusal(err) && !f.table.topics[topic] {
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -391,7 +411,8 @@ func (f *follower) readOwners(ctx context.Context, from slot) error {
 }
 
 // summarize returns the counts of the table, without those that a tail has left incomplete.
-func (f *follower) summarize(kind results.ConsumerKind, positions driver.TopicPositions) driver.Attempts {
+func (f *follower) summarize(status results.ConsumerStatus, positions driver.TopicPositions) driver.Attempts {
+	kind := status.Kind
 	t := f.table
 	inFlight, retrying, own := t.countPending()
 	a := driver.Attempts{
@@ -403,7 +424,7 @@ func (f *follower) summarize(kind results.ConsumerKind, positions driver.TopicPo
 			Dropped:        t.dropped,
 			OwnDropped:     t.ownDropped,
 		},
-		Retrying:      retrying,
+		Retrying:      retrying + f.forgotten,
 		OwnRetrying:   &own,
 		Discarded:     t.discarded,
 		LongestWait:   t.longestWait,
@@ -421,10 +442,16 @@ func (f *follower) summarize(kind results.ConsumerKind, positions driver.TopicPo
 	a.Unreadable = slices.Compact(a.Unreadable)
 
 	// Without the first record of each failure, a retry that has failed looks like one that has succeeded.
-	if f.hasOverflowed || a.CountsFetches || (a.FailureDelay > 0 && a.Failed > 0) {
+	// So does a dropped message, without the client's limit.
+	hasFailed := a.Failed > 0 || status.FailedShare > 0
+	hidesOutcomes := a.FailureDelay > 0 || (kind == results.ConsumerPOP && status.MaxRetries == nil)
+	if f.hasOverflowed || a.CountsFetches || (hasFailed && hidesOutcomes) {
 		a.OwnRetrying = nil
 	}
-	if kind == results.ConsumerOrderly || f.hasOverflowed {
+
+	// A consumer that keeps the order, also over gRPC, retries without the brokers.
+	mayKeepOrder := (kind == "" || kind == results.ConsumerGRPC) && !a.HasPopped
+	if kind == results.ConsumerOrderly || (mayKeepOrder && a.Retries != nil && *a.Retries == 0) {
 		a.Retries = nil
 	}
 

@@ -10,9 +10,16 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// maxTailLag is by how many records a tail may fall behind before it is given up. A pull returns 32, so
-// this bounds the load that a watch puts on a broker whose other applications write much.
-const maxTailLag = 20_000
+// A tail is given up beyond these limits. They bound the load that a watch puts on a broker whose other
+// applications write much, and keep such a tail from delaying the offsets.
+const (
+	maxTailLag    = 20_000   // records
+	maxTailBytes  = 16 << 20 // in one round
+	maxSlowRounds = 3        // in a row, each of which ran out of time although the broker had answered minSlowPulls
+	minSlowPulls  = 10
+)
+
+var errTailTooLarge = i18n.Errorf("the topic grows too fast to be read")
 
 // tail reads the new records of a topic at one broker, as `mqadmin printMsg` does. It commits no offset.
 type tail struct {
@@ -26,6 +33,9 @@ type tail struct {
 	usesRoute  bool  // the broker has refused the statistics of the topic
 	isRefused  bool  // it has refused the offsets too, so nothing is known
 	skipped    int64 // records that were counted, and could not be read
+
+	pulls, bytes int // of the current round
+	slowRounds   int
 }
 
 // isComplete reports whether every new record has been read.
@@ -122,8 +132,16 @@ func (t *tail) rewind(ctx context.Context, addr string, to time.Time) error {
 
 // readNew passes the records before the ends to onRecord. After an error, the next call resumes.
 func (t *tail) readNew(ctx context.Context, addr string) error {
-	if t.skipped == 0 && t.countNew() <= maxTailLag {
-		if err := t.pullNew(ctx, addr); !isRefusal(err) {
+	if t.skipped == 0 && t.countNew() <= maxTailLag && t.slowRounds < maxSlowRounds {
+		t.pulls = 0
+		t.bytes = 0
+		err := t.pullNew(ctx, addr)
+
+		t.slowRounds++
+		if err == nil || t.pulls < minSlowPulls {
+			t.slowRounds = 0
+		}
+		if !isRefusal(err) && !errors.Is(err, errTailTooLarge) {
 			return err
 		}
 	}
@@ -145,6 +163,12 @@ func (t *tail) pullNew(ctx context.Context, addr string) error {
 			}
 			if header.NextBeginOffset <= t.next[id] {
 				break // the record is not readable yet
+			}
+
+			t.pulls++
+			t.bytes += len(resp.Body)
+			if t.bytes > maxTailBytes {
+				return errTailTooLarge
 			}
 
 			t.next[id] = min(end, header.NextBeginOffset)

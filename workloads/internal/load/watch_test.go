@@ -177,11 +177,14 @@ func TestWatchCountsDeadLetters(t *testing.T) {
 	}
 
 	for name, want := range map[string]int64{"app": 0, "failing": r.Ledger.Acked} {
-		for _, metric := range results.FailureCounts {
+		for _, metric := range []string{results.MetricDeadLetters, results.MetricOwnDeadLetters} {
 			if got, ok := (&results.Record{Run: *r}).GroupMetric(metric, "", name); !ok || int64(got) != want {
 				t.Errorf("%s.%s is %v (%v), want %d", name, metric, got, ok, want)
 			}
 		}
+	}
+	if failing := r.WatchedGroup("failing"); failing.Retries == nil || *failing.Retries != r.Ledger.Acked {
+		t.Errorf("each message had one retry, but the group has %+v", failing)
 	}
 	if missed := r.MissedThresholds(); len(missed) != 1 || missed[0].Expression != "failing.ownDeadLetters == 0" {
 		t.Errorf("the missed thresholds are %+v", missed)

@@ -79,6 +79,7 @@ func withoutSteadyRetries(samples history.Curve) history.Curve {
 	samples = slices.Clone(samples)
 	for i := range samples {
 		samples[i].Backlog = max(0, samples[i].Backlog-samples[i].Retrying)
+		samples[i].Retrying = 0
 	}
 	return samples
 }
@@ -95,8 +96,12 @@ func withEarlierArrivals(samples history.Curve) history.Curve {
 	return slices.Concat(history.Curve{{At: first.At - age, Arrived: first.Arrived - first.Backlog}}, samples)
 }
 
-// sustainedTime is how long a group must keep a rate to have shown that it manages it: two of Java's commit intervals.
-const sustainedTime = 10 * time.Second
+const (
+	// commitInterval is that of Apache's clients.
+	commitInterval = 5 * time.Second
+	// sustainedTime is how long a group must keep a rate to have shown that it manages it.
+	sustainedTime = 2 * commitInterval
+)
 
 // joinPhases returns the curve of a group through all phases.
 func joinPhases(curves []history.GroupCurve, group string) (whole history.Curve) {
@@ -128,20 +133,26 @@ func describeWatched(group *results.GroupProgress, samples, whole history.Curve)
 	}
 	group.Trend.MaxWaitMillis = new(longest.Milliseconds())
 
-	// A commit may itself be outdated: a lite pull consumer notes its offsets with one timer, and sends them with
-	// another. Such a group seems to fall behind once, by up to the time between two commits.
-	if o := group.Overload; o != nil && !o.Open && group.Offsets != nil && !group.Trend.Grows() {
-		if float64(o.Rise) <= o.Inflow*group.Offsets.Resolution().Seconds() {
-			group.Overload = nil
-		}
+	overload := group.Overload
+	if overload == nil {
+		return
 	}
 
-	if overload := group.Overload; overload != nil {
-		from := samples[0].At + time.Duration(overload.FromMillis)*time.Millisecond
-		to := from + time.Duration(overload.Millis)*time.Millisecond
-		before := whole[:whole.IndexAt(from)+1]
-		after := samples[samples.IndexAt(to):]
-		overload.BestRate = max(bestRate(before, overload.Members), bestRate(after, overload.Members))
+	from := samples[0].At + time.Duration(overload.FromMillis)*time.Millisecond
+	before := whole[:whole.IndexAt(from)+1]
+	after := samples[samples.IndexAt(from+time.Duration(overload.Millis)*time.Millisecond):]
+	overload.BestRate = max(bestRate(before, overload.Members), bestRate(after, overload.Members))
+
+	// Unless the backlog grows throughout the phase, the wait has to rise by more than an application's does by
+	// itself. Its handlers vary by as much as they take. A cold JVM, or a lite pull consumer whose commits are
+	// outdated, falls behind by up to commitInterval, and then no further.
+	usual := arrivals.Wait(before[len(before)-1])
+	variation := commitInterval
+	if overload.Open {
+		variation = min(commitInterval, max(minOverload, usual))
+	}
+	if !group.Trend.Grows() && arrivals.Wait(after[0])-usual <= variation {
+		group.Overload = nil
 	}
 }
 

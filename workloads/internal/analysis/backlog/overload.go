@@ -58,6 +58,7 @@ func findOverload(samples, arrivals history.Curve, blur time.Duration, grows boo
 		Millis:       rising.Length().Milliseconds(),
 		Open:         samples[len(samples)-1].At-last.At <= rising.Length()/10,
 		Rise:         int64(math.Round(rise)),
+		RetryingRise: int64(last.Retrying - first.Retrying),
 		Members:      steady[0].Members,
 		Rate:         fitRate(steady),
 		PeakInflow:   peakInflow(steady),

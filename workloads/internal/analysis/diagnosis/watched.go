@@ -2,7 +2,6 @@ package diagnosis
 
 import (
 	"math"
-	"slices"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
@@ -11,7 +10,7 @@ import (
 
 const (
 	// rateError is by how much a rate from offsets can be wrong. Advice on size allows for it.
-	rateError = 0.05
+	rateError = results.OffsetRateError
 	// stoppedShare is the share of the inflow below which a group counts as not consuming.
 	stoppedShare = 0.01
 	// maxUnreadShare is the share of an overload without offsets, above which the brokers were in trouble too.
@@ -54,7 +53,7 @@ func watchFindings(run *results.Run, phase *results.Phase) (all []candidate) {
 
 		// Messages that wait for a retry are a backlog too, but no size of the group would shorten their wait.
 		overload := overloadOf(progress)
-		if overload == nil || (isFailing && 2*w.summary.Failed >= overload.Rise) {
+		if overload == nil || (isFailing && 2*w.estimateFailedIn(overload) >= float64(overload.Rise)) {
 			continue
 		}
 
@@ -78,9 +77,16 @@ func (w watchedGroup) countArrivals() (n float64) {
 	return n
 }
 
+// estimateFailedIn returns how many messages of an overload have failed. POP can show a failure much later.
+func (w watchedGroup) estimateFailedIn(overload *results.Overload) float64 {
+	share := float64(w.summary.Failed) / max(1, w.countArrivals())
+	return max(float64(overload.RetryingRise), share*overload.Inflow*float64(overload.Millis)/1000)
+}
+
 func (w watchedGroup) isFailing() bool {
 	own := w.summary.OwnDeadLetters
-	return (own != nil && *own > 0) || w.summary.OwnDropped > 0 || float64(w.summary.Failed) > notableFailures*w.countArrivals()
+	hasDiscardedOwn := (own != nil && *own > 0) || w.summary.OwnDropped > 0
+	return hasDiscardedOwn || w.summary.HidesFailures || float64(w.summary.Failed) > notableFailures*w.countArrivals()
 }
 
 func (w watchedGroup) explainFailures() results.Finding {
@@ -98,6 +104,9 @@ func (w watchedGroup) explainFailures() results.Finding {
 		next = next.And(i18n.Sprintf("if it cannot parse the bodies, give the producer a `content` template"))
 	}
 	what := i18n.Sprintf("%s {message|messages} failed or timed out in its handlers", i18n.Count(s.Failed))
+	if s.HidesFailures {
+		what = i18n.Sprintf("messages fail or time out in its handlers")
+	}
 	return newFinding(results.CauseFailingHandlers, s.Name, what, evidence, next)
 }
 
@@ -170,18 +179,20 @@ func (w watchedGroup) hasLostMember() bool {
 	overload := w.progress.Overload
 	began := w.phase.StartMillis + overload.FromMillis
 
-	most := 0
-	for _, phase := range w.run.Phases {
-		if g := phase.Group(w.summary.Name); g != nil && g.Members != nil {
-			most = max(most, g.Members.Max)
+	missing := 0 // a rolling deployment adds as many members as it removes
+	for _, e := range w.run.Events {
+		switch {
+		case e.Group != w.summary.Name:
+		case e.What == results.MembersLeft && max(e.AtMillis-began, began-e.AtMillis) <= departureMillis:
+			return true
+		case e.AtMillis > began+overload.Millis/2:
+		case e.What == results.MembersLeft:
+			missing++
+		case e.What == results.MembersJoined:
+			missing--
 		}
 	}
-
-	return slices.ContainsFunc(w.run.Events, func(e results.Event) bool {
-		isAtOnset := max(e.AtMillis-began, began-e.AtMillis) <= departureMillis
-		isMissed := e.AtMillis < began+overload.Millis && overload.Members < most
-		return e.What == results.MembersLeft && e.Group == w.summary.Name && (isAtOnset || isMissed)
-	})
+	return missing > 0
 }
 
 // hasIdleQueues reports whether fewer queues have a backlog than would in a group that is too small.

@@ -324,6 +324,9 @@ func (r *review) evaluateErrors(threshold workloads.Threshold) evaluation {
 func (r *review) evaluateConsumption(threshold workloads.Threshold) evaluation {
 	// One commit is proof, however much of the run the offsets have not shown.
 	if rate, _ := r.groupValue(threshold); rate > 0 {
+		if rate <= results.OffsetRateError*r.failureRate(threshold) { // the rest of a subtraction, and no message
+			rate = 0
+		}
 		return newEvaluation(threshold, rate, FormatValue(threshold, rate))
 	}
 

@@ -2,6 +2,7 @@ package judge
 
 import (
 	"slices"
+	"time"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
@@ -105,8 +106,8 @@ func (c *Case) withoutCount(threshold workloads.Threshold, group results.Watched
 	advice := adviseReadableOffsets()
 
 	switch {
-	case threshold.Metric == results.MetricRetries && group.Kind == results.ConsumerOrderly:
-		actual = i18n.Coded("actual.orderlyRetries", "not known: %s consumes in order, and retries without the brokers", group.Name)
+	case threshold.Metric == results.MetricRetries && group.Retries == nil && len(group.Unreadable) == 0:
+		actual = i18n.Coded("actual.orderlyRetries", "not known: %s may consume in order, and retry without the brokers", group.Name)
 		advice = i18n.Coded("advice.orderlyRetries", "limit its `deadLetters` or its `wait.max` instead")
 	case group.CountsFetches:
 		actual = i18n.Coded("actual.countsFetches", "not known: %s may use POP, and its acknowledgements cannot be read", group.Name)
@@ -123,13 +124,24 @@ func (c *Case) withoutCount(threshold workloads.Threshold, group results.Watched
 	return unknownEvaluation(threshold, actual, advice)
 }
 
-// allowForFetches withdraws the proof of a threshold on a group whose offsets show only what it has fetched.
+// allowForFetches withdraws the proof of a threshold on a group whose offsets pass unprocessed messages unnoticed.
 // Such offsets make a group look better than it is, so a failure stands.
 func (c *Case) allowForFetches(threshold workloads.Threshold, result evaluation) evaluation {
 	for _, group := range c.watchedBy(threshold) {
-		if group.CountsFetches && result.Passed && !isOfMembers(threshold) {
+		if !group.IsProgressKnown() && result.State() != results.Refuted && !isOfMembers(threshold) {
 			return c.withoutCount(threshold, group)
 		}
 	}
 	return result
+}
+
+// failureRate returns how many messages per second have failed in the phases that a threshold covers.
+func (c *Case) failureRate(threshold workloads.Threshold) float64 {
+	var failed int64
+	var length time.Duration
+	for phase, group := range c.groupsOf(threshold) {
+		failed += group.Failures.Failed
+		length += phase.Length()
+	}
+	return results.PerSecond(failed, length)
 }

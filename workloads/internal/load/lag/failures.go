@@ -88,6 +88,12 @@ func (t *OffsetTracker) Summarize(name string) results.WatchedGroup {
 		Unreadable:     t.attempts.Unreadable,
 	}
 
+	// Failures below results.GrowthShare could not turn a check on the lag.
+	if t.attempts.OwnRetrying == nil {
+		hasManyRetries := group.Retries != nil && float64(*group.Retries) > results.GrowthShare*t.sample.Arrived
+		group.HidesFailures = hasManyRetries || group.FailedShare > results.GrowthShare
+	}
+
 	wasReadInLastPhase := t.currentPhase == len(t.phases)-1
 	group.MayFailUnseen = t.attempts.OwnRetrying != nil && t.mayHideFailures()
 	if wasReadInLastPhase && !group.MayFailUnseen {

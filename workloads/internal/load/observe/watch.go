@@ -252,6 +252,10 @@ func (w *OffsetWatcher) takeFirstReadings(ctx context.Context) error {
 		if g.isWatched && g.readErr != nil {
 			return g.unreadableError()
 		}
+		if g.countsFetches && w.layout.Plan.Search != nil {
+			return i18n.Errorf("%w %s: it may use POP, and its acknowledgements cannot be read, so a search would count "+
+				"fetches: use `match` instead of `watch`", ErrCannotWatch, g.onTarget)
+		}
 		if g.stopsRun && g.countsFetches {
 			w.collector.ShowNotice(i18n.Sprintf("consumer group %s may use POP, and its acknowledgements cannot be read, "+
 				"so abortOnFail may stop the run late", g.onTarget))
