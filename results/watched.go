@@ -43,37 +43,16 @@ const (
 	ConsumerGRPC       ConsumerKind = "grpc" // a proxy pops for it
 )
 
-// Pops reports whether the consumer is known to use POP, so that any member can read any queue.
-func (k ConsumerKind) Pops() bool { return k == ConsumerPOP || k == ConsumerGRPC }
-
-// MayPop reports whether POP has not been ruled out.
-func (k ConsumerKind) MayPop() bool { return k == "" || k.Pops() }
-
 // ConsumerStatus is what the members of a group say about themselves, as in `mqadmin consumerStatus`.
 // A field is zero if they do not say it.
 type ConsumerStatus struct {
-	Kind       ConsumerKind `json:"kind,omitempty"`
-	Threads    int          `json:"threads,omitempty"`    // of one member
-	MaxRetries *int         `json:"maxRetries,omitempty"` // of a POP consumer; see Failures.Dropped
+	Kind    ConsumerKind `json:"kind,omitempty"`
+	Threads int          `json:"threads,omitempty"` // of one member
 
 	// The client takes the following over its last minute. They are the extremes of what it has reported.
 	MinHandlerMillis float64 `json:"minHandlerMillis,omitempty"` // the mean time of a call of the handler
 	MaxHandlerMillis float64 `json:"maxHandlerMillis,omitempty"`
 	FailedShare      float64 `json:"failedShare,omitempty"` // of those calls
-}
-
-// Update adds a later status.
-func (s *ConsumerStatus) Update(later ConsumerStatus) {
-	if later.Kind != "" {
-		s.Kind = later.Kind
-		s.Threads = later.Threads
-		s.MaxRetries = later.MaxRetries
-	}
-	if later.MinHandlerMillis > 0 && (s.MinHandlerMillis == 0 || later.MinHandlerMillis < s.MinHandlerMillis) {
-		s.MinHandlerMillis = later.MinHandlerMillis
-	}
-	s.MaxHandlerMillis = max(s.MaxHandlerMillis, later.MaxHandlerMillis)
-	s.FailedShare = max(s.FailedShare, later.FailedShare)
 }
 
 // Failures counts what a watched group has failed to process in some period. A count that is not known is absent.

@@ -37,7 +37,7 @@ func ThresholdName(l Language, t results.Threshold) string {
 		return Clean(t.Expression)
 	case c.metric == results.MetricUnrecovered:
 		return l.Sprintf("all brokers serve at the end")
-	case metricSuffix(c.metric) == results.MetricOwnDeadLetters:
+	case strings.HasSuffix(c.metric, "."+results.MetricOwnDeadLetters):
 		return l.Sprintf("no dead letters in %s", strings.TrimSuffix(c.metric, "."+results.MetricOwnDeadLetters))
 	case c.metric == "send.errorRate":
 		return l.Sprintf("at most %s of the sends fail", c.limit)

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results"
+	"rmqbench/workloads/driver"
 )
 
 // maxAskedMembers bounds the members that are asked for their status. The instances of a service are alike.
@@ -21,13 +21,13 @@ const defaultMaxRetries = 16
 var grpcClientID = regexp.MustCompile(`^[^@]+@\d+@\d+@[0-9a-z]+$`)
 
 // ConsumerStatus implements driver.GroupWatcher.
-func (a *Admin) ConsumerStatus(ctx context.Context, group, topic string) (status results.ConsumerStatus, err error) {
+func (a *Admin) ConsumerStatus(ctx context.Context, group, topic string) (status driver.ConsumerStatus, err error) {
 	members, err := (&ClientOnlyAdmin{a}).Members(ctx, group, topic)
 	if err != nil || len(members) == 0 {
 		return status, err
 	}
 	if slices.ContainsFunc(members, grpcClientID.MatchString) {
-		return results.ConsumerStatus{Kind: results.ConsumerGRPC}, nil
+		return driver.ConsumerStatus{Kind: driver.ConsumerGRPC}, nil
 	}
 
 	r, err := a.completeRoute(ctx, topic)
@@ -51,12 +51,12 @@ func (a *Admin) ConsumerStatus(ctx context.Context, group, topic string) (status
 }
 
 // ConsumerStatus implements driver.GroupWatcher.
-func (o *ClientOnlyAdmin) ConsumerStatus(ctx context.Context, group, topic string) (results.ConsumerStatus, error) {
+func (o *ClientOnlyAdmin) ConsumerStatus(ctx context.Context, group, topic string) (driver.ConsumerStatus, error) {
 	return o.admin.ConsumerStatus(ctx, group, topic)
 }
 
 // summarizeStatus combines the reports of one or more members.
-func summarizeStatus(infos []protocol.ConsumerRunningInfo, topic string) (status results.ConsumerStatus) {
+func summarizeStatus(infos []protocol.ConsumerRunningInfo, topic string) (status driver.ConsumerStatus) {
 	var calls, failures, millis float64
 	var threads []int
 	for _, info := range infos {
@@ -77,15 +77,14 @@ func summarizeStatus(infos []protocol.ConsumerRunningInfo, topic string) (status
 	if slices.Min(threads) == slices.Max(threads) {
 		status.Threads = threads[0]
 	}
-	if status.Kind == results.ConsumerPOP {
+	if status.Kind == driver.ConsumerPOP {
 		status.MaxRetries = new(defaultMaxRetries)
 		if n, err := strconv.Atoi(infos[0].Properties["maxReconsumeTimes"]); err == nil && n >= 0 {
 			status.MaxRetries = &n
 		}
 	}
 	if calls > 0 {
-		status.MinHandlerMillis = millis / calls
-		status.MaxHandlerMillis = millis / calls
+		status.HandlerMillis = millis / calls
 		status.FailedShare = failures / calls
 	}
 	return status
@@ -93,16 +92,16 @@ func summarizeStatus(infos []protocol.ConsumerRunningInfo, topic string) (status
 
 // kindOf returns how a member consumes a topic. A push consumer reports CONSUME_PASSIVELY also if the brokers
 // have told it to pop, so only its queues show that.
-func kindOf(info *protocol.ConsumerRunningInfo, topic string) results.ConsumerKind {
+func kindOf(info *protocol.ConsumerRunningInfo, topic string) driver.ConsumerKind {
 	switch properties := info.Properties; {
 	case hasQueueOf(info.MQPopTable, topic):
-		return results.ConsumerPOP
+		return driver.ConsumerPOP
 	case properties["PROP_CONSUME_TYPE"] == "CONSUME_ACTIVELY":
-		return results.ConsumerPull
+		return driver.ConsumerPull
 	case properties["PROP_CONSUMEORDERLY"] == "true":
-		return results.ConsumerOrderly
+		return driver.ConsumerOrderly
 	case hasQueueOf(info.MQTable, topic):
-		return results.ConsumerConcurrent
+		return driver.ConsumerConcurrent
 	}
 	return ""
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results"
+	"rmqbench/workloads/driver"
 )
 
 // brokerLog writes the records of one message, the first of topic T, as a broker does for the group G.
@@ -144,12 +144,12 @@ func TestUnreadableTopicsLeaveCountsUnknown(t *testing.T) {
 	f.brokers["b"] = b
 
 	b.deadLetters.skipped = 3
-	if got := f.summarize(results.ConsumerStatus{Kind: results.ConsumerConcurrent}, nil); *got.DeadLetters != 3 || got.OwnDeadLetters != nil {
+	if got := f.summarize(driver.ConsumerStatus{Kind: driver.ConsumerConcurrent}, nil); *got.DeadLetters != 3 || got.OwnDeadLetters != nil {
 		t.Errorf("dead letters that could only be counted: %+v", got)
 	}
 
 	b.hasPops = true
-	if got := f.summarize(results.ConsumerStatus{Kind: results.ConsumerPOP}, nil); !got.CountsFetches || got.OwnRetrying != nil {
+	if got := f.summarize(driver.ConsumerStatus{Kind: driver.ConsumerPOP}, nil); !got.CountsFetches || got.OwnRetrying != nil {
 		t.Errorf("POP without checkpoints: %+v", got)
 	}
 }

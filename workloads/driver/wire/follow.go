@@ -9,7 +9,6 @@ import (
 
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results"
 	"rmqbench/workloads/driver"
 )
 
@@ -74,7 +73,7 @@ func (o *ClientOnlyAdmin) Follow(group string, topics []string, isOwn func(*driv
 
 // Read implements driver.GroupFollower.
 func (f *follower) Read(
-	ctx context.Context, status results.ConsumerStatus, positions driver.TopicPositions,
+	ctx context.Context, status driver.ConsumerStatus, positions driver.TopicPositions,
 ) (none driver.Attempts, err error) {
 	kind := status.Kind
 	f.table.maxRetries = status.MaxRetries
@@ -130,10 +129,10 @@ func (f *follower) limitMemory() {
 	clear(f.table.retrying)
 }
 
-func (f *follower) findMasters(ctx context.Context, kind results.ConsumerKind) error {
+func (f *follower) findMasters(ctx context.Context, kind driver.ConsumerKind) error {
 	// An orderly consumer sends its dead letters to any broker that has its retry topic.
 	topics := f.topics
-	if kind == results.ConsumerOrderly {
+	if kind == driver.ConsumerOrderly {
 		topics = append(slices.Clip(topics), protocol.PrefixRetry+f.group)
 	}
 
@@ -226,7 +225,7 @@ func (f *follower) addPopRecord(m *protocol.Message, at slot) error {
 }
 
 // tails returns the tails that a kind of consumer needs, in the order in which a message passes them.
-func (b *followedBroker) tails(kind results.ConsumerKind) (all []*tail) {
+func (b *followedBroker) tails(kind driver.ConsumerKind) (all []*tail) {
 	if kind.MayPop() && (!b.hasPops || b.revive != nil) {
 		all = append(all, b.timer)
 	}
@@ -241,8 +240,8 @@ func (b *followedBroker) tails(kind results.ConsumerKind) (all []*tail) {
 }
 
 // sendsBack reports whether a kind of consumer may return failed messages through the schedule topic.
-func sendsBack(kind results.ConsumerKind) bool {
-	return kind == "" || kind == results.ConsumerConcurrent || kind == results.ConsumerPull
+func sendsBack(kind driver.ConsumerKind) bool {
+	return kind == "" || kind == driver.ConsumerConcurrent || kind == driver.ConsumerPull
 }
 
 // hidesSendBacks reports whether a failure shows only when its retry is due.
@@ -258,7 +257,7 @@ func (b *followedBroker) hidesAcks() bool {
 
 // fetchEnds updates the ends of a broker's tails, and skips the shared topics as long as they have
 // nothing of the group.
-func (f *follower) fetchEnds(ctx context.Context, b *followedBroker, kind results.ConsumerKind) error {
+func (f *follower) fetchEnds(ctx context.Context, b *followedBroker, kind driver.ConsumerKind) error {
 	tails := b.tails(kind)
 	err := driver.ForEach(ctx, len(tails), queueQueryWorkers, func(ctx context.Context, i int) error {
 		return tails[i].fetchEnds(ctx, b.addr)
@@ -411,12 +410,12 @@ func (f *follower) readOwners(ctx context.Context, from slot) error {
 }
 
 // summarize returns the counts of the table, without those that a tail has left incomplete.
-func (f *follower) summarize(status results.ConsumerStatus, positions driver.TopicPositions) driver.Attempts {
+func (f *follower) summarize(status driver.ConsumerStatus, positions driver.TopicPositions) driver.Attempts {
 	kind := status.Kind
 	t := f.table
 	inFlight, retrying, own := t.countPending()
 	a := driver.Attempts{
-		Failures: results.Failures{
+		Failures: driver.Failures{
 			Failed:         t.failed,
 			Retries:        new(t.retries),
 			DeadLetters:    new(t.deadLetters),
@@ -444,14 +443,14 @@ func (f *follower) summarize(status results.ConsumerStatus, positions driver.Top
 	// Without the first record of each failure, a retry that has failed looks like one that has succeeded.
 	// So does a dropped message, without the client's limit.
 	hasFailed := a.Failed > 0 || status.FailedShare > 0
-	hidesOutcomes := a.FailureDelay > 0 || (kind == results.ConsumerPOP && status.MaxRetries == nil)
+	hidesOutcomes := a.FailureDelay > 0 || (kind == driver.ConsumerPOP && status.MaxRetries == nil)
 	if f.hasOverflowed || a.CountsFetches || (hasFailed && hidesOutcomes) {
 		a.OwnRetrying = nil
 	}
 
 	// A consumer that keeps the order, also over gRPC, retries without the brokers.
-	mayKeepOrder := (kind == "" || kind == results.ConsumerGRPC) && !a.HasPopped
-	if kind == results.ConsumerOrderly || (mayKeepOrder && a.Retries != nil && *a.Retries == 0) {
+	mayKeepOrder := (kind == "" || kind == driver.ConsumerGRPC) && !a.HasPopped
+	if kind == driver.ConsumerOrderly || (mayKeepOrder && a.Retries != nil && *a.Retries == 0) {
 		a.Retries = nil
 	}
 
@@ -462,7 +461,7 @@ func (f *follower) summarize(status results.ConsumerStatus, positions driver.Top
 }
 
 // withdrawUnknown corrects the counts for what the tails of a broker could only count, or not even that.
-func (b *followedBroker) withdrawUnknown(a *driver.Attempts, kind results.ConsumerKind) {
+func (b *followedBroker) withdrawUnknown(a *driver.Attempts, kind driver.ConsumerKind) {
 	addSkipped := func(count *int64, t *tail) *int64 {
 		a.Unreadable = append(a.Unreadable, t.topic)
 		if count == nil || t.isRefused {

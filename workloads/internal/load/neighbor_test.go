@@ -28,15 +28,15 @@ func (*troubledNeighbor) InspectGroup(context.Context, string, string) (driver.G
 
 func (*troubledNeighbor) CountMembers(context.Context, string, string) (int, error) { return 1, nil }
 
-func (*troubledNeighbor) ConsumerStatus(context.Context, string, string) (results.ConsumerStatus, error) {
-	return results.ConsumerStatus{}, nil
+func (*troubledNeighbor) ConsumerStatus(context.Context, string, string) (driver.ConsumerStatus, error) {
+	return driver.ConsumerStatus{}, nil
 }
 
 func (n *troubledNeighbor) Follow(string, []string, func(*driver.Received) bool) driver.GroupFollower {
 	return n
 }
 
-func (*troubledNeighbor) Read(context.Context, results.ConsumerStatus, driver.TopicPositions) (driver.Attempts, error) {
+func (*troubledNeighbor) Read(context.Context, driver.ConsumerStatus, driver.TopicPositions) (driver.Attempts, error) {
 	return driver.Attempts{}, nil
 }
 

@@ -95,7 +95,7 @@ func TestAdviceOnSize(t *testing.T) {
 		found := watchFindings(run, &results.Phase{Groups: []results.GroupProgress{{
 			Name:    "app",
 			Watched: true,
-			Offsets: &results.OffsetReads{Queues: 8, Pops: c.status.Kind.Pops()},
+			Offsets: &results.OffsetReads{Queues: 8, Pops: c.status.Kind == results.ConsumerPOP},
 			Overload: &results.Overload{
 				Millis: 40_000, Open: true, Rise: 840, Members: 1, Inflow: 60, PeakInflow: 60, Rate: 39, QueuesBehind: 8,
 			},

@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"cmp"
 	"time"
 
 	"rmqbench/results"
@@ -17,33 +18,46 @@ func (t *OffsetTracker) addAttempts(r *reading, attempts driver.Attempts) {
 
 	t.attempts = attempts
 	if t.start.IsZero() {
-		t.failuresAtStart = attempts.Failures
+		t.failuresAtStart = t.failures()
 	}
 }
 
 // UpdateStatus takes what the members have said about themselves.
-func (t *OffsetTracker) UpdateStatus(status results.ConsumerStatus) {
-	if t.start.IsZero() { // their statistics are about another load
-		status = results.ConsumerStatus{Kind: status.Kind, Threads: status.Threads, MaxRetries: status.MaxRetries}
+func (t *OffsetTracker) UpdateStatus(status driver.ConsumerStatus) {
+	if status.Kind != "" {
+		t.status.Kind = status.Kind
+		t.status.Threads = status.Threads
+		t.status.MaxRetries = status.MaxRetries
 	}
-	t.status.Update(status)
+	if t.start.IsZero() { // their statistics are about another load
+		return
+	}
+
+	t.status.FailedShare = max(t.status.FailedShare, status.FailedShare)
+	if millis := status.HandlerMillis; millis > 0 {
+		t.status.HandlerMillis = max(t.status.HandlerMillis, millis)
+		t.minHandlerMillis = min(cmp.Or(t.minHandlerMillis, millis), millis)
+	}
 }
 
+// failures returns the cumulative counts of the latest reading.
+func (t *OffsetTracker) failures() results.Failures { return results.Failures(t.attempts.Failures) }
+
 // Status returns how the group consumes, as far as its members or the brokers have shown that.
-func (t *OffsetTracker) Status() results.ConsumerStatus {
+func (t *OffsetTracker) Status() driver.ConsumerStatus {
 	status := t.status
 	status.Kind = t.kind()
 	return status
 }
 
-func (t *OffsetTracker) kind() results.ConsumerKind {
+func (t *OffsetTracker) kind() driver.ConsumerKind {
 	switch {
 	case t.status.Kind != "", !t.attempts.HasPopped && !t.client.Pops:
 		return t.status.Kind
 	case t.hasListedMembers:
-		return results.ConsumerPOP
+		return driver.ConsumerPOP
 	case t.hidesMembers():
-		return results.ConsumerGRPC // only a proxy pops without being a member
+		return driver.ConsumerGRPC // only a proxy pops without being a member
 	}
 	return ""
 }
@@ -81,11 +95,17 @@ func (t *OffsetTracker) mayHideFailures() bool {
 // Summarize returns what the whole run has shown of a watched group. It must follow Finish.
 func (t *OffsetTracker) Summarize(name string) results.WatchedGroup {
 	group := results.WatchedGroup{
-		Name:           name,
-		ConsumerStatus: t.Status(),
-		Failures:       t.attempts.Since(t.failuresAtStart),
-		CountsFetches:  t.attempts.CountsFetches && t.sample.Consumed > 0,
-		Unreadable:     t.attempts.Unreadable,
+		Name: name,
+		ConsumerStatus: results.ConsumerStatus{
+			Kind:             results.ConsumerKind(t.kind()),
+			Threads:          t.status.Threads,
+			MinHandlerMillis: t.minHandlerMillis,
+			MaxHandlerMillis: t.status.HandlerMillis,
+			FailedShare:      t.status.FailedShare,
+		},
+		Failures:      t.failures().Since(t.failuresAtStart),
+		CountsFetches: t.attempts.CountsFetches && t.sample.Consumed > 0,
+		Unreadable:    t.attempts.Unreadable,
 	}
 
 	// Failures below results.GrowthShare could not turn a check on the lag.

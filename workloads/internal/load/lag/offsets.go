@@ -46,9 +46,10 @@ type OffsetTracker struct {
 	// hasListedMembers says that the brokers have listed a member. They do not know the gRPC clients of a separate proxy.
 	hasListedMembers bool
 
-	status          results.ConsumerStatus
-	attempts        driver.Attempts // of the latest reading
-	failuresAtStart results.Failures
+	status           driver.ConsumerStatus // with the highest statistics
+	minHandlerMillis float64
+	attempts         driver.Attempts // of the latest reading
+	failuresAtStart  results.Failures
 
 	// These are for TakePoint.
 	peakLag    int64 // since the last point; -1 without a reading
@@ -182,7 +183,7 @@ func (t *OffsetTracker) recordInPhase(r *reading) {
 
 	p := &t.phases[t.currentPhase]
 	p.addMembers(r.members)
-	p.failures = new(t.attempts.Failures)
+	p.failures = new(t.failures())
 	if t.hasQueue(func(q *queue) bool { return q.highest < q.mark }) {
 		return
 	}
@@ -295,7 +296,7 @@ func (t *OffsetTracker) TakePoint(now time.Time) (point results.WatchPoint, lag 
 		Members:    history.UnknownMembers,
 		Consumed:   round(t.sample.Consumed),
 		AsOfMillis: t.sample.At.Milliseconds(),
-		Failures:   t.attempts.Since(t.failuresAtStart),
+		Failures:   t.failures().Since(t.failuresAtStart),
 	}
 	if t.latest == nil || now.Sub(t.latest.at) > MaxReadTime(t.poll) {
 		return point, lag

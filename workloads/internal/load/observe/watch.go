@@ -427,7 +427,7 @@ func (w *OffsetWatcher) fetchOffsets(ctx context.Context, g *observedGroup) (off
 	offsets.At = began.Add(w.clock.Since(began) / 2)
 
 	if g.isWatched {
-		var status results.ConsumerStatus
+		var status driver.ConsumerStatus
 		w.collector.View(func(a *accounting.Aggregator) { status = a.OffsetsOf(g.name).Status() })
 		if offsets.Attempts, err = g.follower.Read(ctx, status, byTopic); err != nil {
 			return offsets, err
