@@ -45,8 +45,8 @@ func TestWatchedGroupInTables(t *testing.T) {
 		Offsets: &results.OffsetReads{CommitMillis: 5000, UnreadMillis: 2000},
 	}}
 
-	checkContains(t, Summary(rec, tty.Options{}), "payment sale 500 470 340 2–3")
+	checkContains(t, Summary(rec, tty.Options{}), "payment sale 500 470 340 – 2–3")
 
 	text := regexp.MustCompile(`<[^>]*>`).ReplaceAllString(string(pageOf(t, rec)), " ")
-	checkContains(t, text, "sale payment 500 470 340 30 not seen", "sale payment 2–3 5")
+	checkContains(t, text, "sale payment 500 470 340 30 not seen", "sale payment 2–3 – – – 5")
 }

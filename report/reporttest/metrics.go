@@ -27,6 +27,7 @@ func WithEveryMetric(t *testing.T, profile string, minute int) *results.Record {
 		Offsets:  &results.OffsetReads{Queues: 8, PollMillis: 200},
 	}}
 	r.Phases[2].Groups[0].Trend.MaxWaitMillis = n
+	r.Watched = []results.WatchedGroup{{Name: "shipping", Failures: r.Phases[2].Groups[0].Failures, Unfinished: new(int64)}}
 	r.Replication = []results.Replication{{Samples: 1, P50: n, P99: n, Max: 9, CaughtUp: &results.CaughtUp{Millis: 7}}}
 	r.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{"server": 1, "read": 2, "client": 3, "consume": 4}}}
 	r.Faults[0].Ranges = map[string]results.OutageRange{

@@ -15,8 +15,9 @@ const (
 	// topic without passing the timer (Java: PopAckConstants.ackTimeInterval).
 	directInvisibleTime = 1000
 	// maxReviveDelay is how long after its invisible time a popped message may still appear in the retry
-	// topic. Java needs about 5 s. A message that has not appeared by then was acknowledged just in time.
-	maxReviveDelay = 30 * time.Second
+	// topic. An idle Java broker can take over 30 s. A message that never appears was acknowledged in its
+	// last second, and such an acknowledgement bypasses the timer.
+	maxReviveDelay = 5 * time.Minute
 )
 
 // attemptTable follows the messages that an application's group has taken and not yet processed.
