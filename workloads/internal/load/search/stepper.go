@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/workloads"
 )
@@ -206,10 +207,11 @@ func (s *stepper) watchStep(phase string, t trial) (*results.Miss, *busyPeriod) 
 			return miss, period
 		}
 
-		// The offsets of a watched group show its backlog only some seconds later. If they stop doing so, the step cannot pass.
+		// The offsets of a watched group show its backlog only some seconds later. If they stop doing so, no step can be judged.
 		q := s.monitor.leastKnown()
 		if s.now()-q.latest().At > maxSilence {
-			return &results.Miss{Kind: results.MissBacklog, Group: q.group}, nil
+			s.abort(i18n.Coded("search.unread", "the offsets of consumer group %s could not be read for %s", q.group, maxSilence))
+			return nil, nil
 		}
 
 		known := q.latest().At - began
