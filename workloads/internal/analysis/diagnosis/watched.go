@@ -225,7 +225,8 @@ func (w watchedGroup) adviseOnSize(g overloadedGroup) results.Finding {
 	if s.Kind == "" && g.queues > 0 {
 		finding.NextStep = finding.NextStep.And(i18n.Sprintf("if it consumes in order, only more queues help"))
 	}
-	if s.MaxHandlerMillis > 0 {
+	if s.MaxHandlerMillis > 0 && finding.Size != nil {
+		finding.NextStep = finding.NextStep.And(i18n.Sprintf("if a call is faster at a low rate, look at its database or lock first"))
 		finding.Evidence = finding.Evidence.And(i18n.Sprintf("a call of its handler takes %s", formatHandlerTime(s.MaxHandlerMillis)))
 	}
 	return finding

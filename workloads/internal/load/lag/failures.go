@@ -34,7 +34,9 @@ func (t *OffsetTracker) UpdateStatus(status driver.ConsumerStatus) {
 	}
 
 	t.status.FailedShare = max(t.status.FailedShare, status.FailedShare)
-	if millis := status.HandlerMillis; millis > 0 {
+
+	// A call that fails says nothing about the time that the work takes.
+	if millis := status.HandlerMillis; millis > 0 && status.FailedShare <= results.OffsetRateError {
 		t.status.HandlerMillis = max(t.status.HandlerMillis, millis)
 		t.minHandlerMillis = min(cmp.Or(t.minHandlerMillis, millis), millis)
 	}
@@ -125,6 +127,9 @@ func (t *OffsetTracker) Summarize(name string) results.WatchedGroup {
 		for _, q := range t.queues {
 			group.Uncommitted += max(0, q.mark-q.highest)
 		}
+	}
+	if group.Kind == results.ConsumerOrderly && group.Uncommitted > 0 { // it may be retrying any of those
+		group.Unfinished = nil
 	}
 	return group
 }

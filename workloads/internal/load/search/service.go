@@ -77,8 +77,8 @@ func (s *stepper) checkAnswers() {
 
 	for _, q := range s.monitor.queues {
 		if isDropping(q) && !s.watchesServiceOf(q.group) {
-			s.abort(i18n.Coded("search.unanswered", "%s of %s {request|requests} got no result in consumer group %s even at the first rate; "+
-				"if that is intended, add the service's group under `watch`",
+			s.abort(i18n.Coded("search.unanswered", "%s of %s {request|requests} got no result in consumer group %s "+
+				"even at the first rate; if that is intended, add the service's group under `watch`",
 				i18n.Count(int64(q.stuck)), i18n.Count(int64(q.latest().Arrived)), q.group))
 		}
 	}
