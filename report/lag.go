@@ -46,7 +46,9 @@ func keepingUpConclusion(l locale.Language, run *results.Run) Conclusion {
 
 	rate := g.Trend.Rate
 	note := l.Sprintf("by %s, of %s that arrived in %s", name, locale.Rate(g.Trend.Inflow), locale.Clean(phase.Name))
-	fellBehind := g.Overload.IsLasting()
+
+	// If failures explain the backlog, the rate at that time is no limit of the group.
+	fellBehind := g.Overload.IsLasting() && 2*g.Failures.Failed <= g.Overload.Rise
 	if fellBehind {
 		rate = g.Overload.Rate
 		note = l.Sprintf("by %s, of %s that arrived while it fell behind in %s", name, locale.Rate(g.Overload.Inflow),
@@ -209,9 +211,14 @@ func (g runReport) consumptionChart() *chart.Chart {
 				continue
 			}
 
+			// A failure can show before or after the commit that passes its message, so the count can fall again.
+			if hasBefore {
+				now.Consumed = max(now.Consumed, before.Consumed)
+			}
+
 			previous[name] = now
 			if hasBefore {
-				rate := float64(max(0, now.Consumed-before.Consumed)) * 1000 / float64(now.AsOfMillis-before.AsOfMillis)
+				rate := float64(now.Consumed-before.Consumed) * 1000 / float64(now.AsOfMillis-before.AsOfMillis)
 				curves[name] = append(curves[name],
 					plotter.XY{X: max(g.From, float64(before.AsOfMillis)/1000), Y: rate},
 					plotter.XY{X: max(g.From, float64(now.AsOfMillis)/1000), Y: rate})

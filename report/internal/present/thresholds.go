@@ -25,9 +25,10 @@ func Thresholds(run *results.Run) []results.Threshold {
 // proven, and what has passed.
 func BySeverity(all []results.Threshold) []results.Threshold {
 	rank := func(t results.Threshold) int {
-		isOnLedger := locale.ThresholdMetric(t).Scope == results.OfLedger
+		def := locale.ThresholdMetric(t)
+		isHarm := def.Scope == results.OfLedger || slices.Contains(results.FailureCounts, def.Names()[0])
 		isRefuted := t.State() == results.Refuted
-		return slices.Index([]bool{isRefuted && isOnLedger, isRefuted, !t.Passed, true}, true)
+		return slices.Index([]bool{isRefuted && isHarm, isRefuted, !t.Passed, true}, true)
 	}
 	return slices.SortedStableFunc(slices.Values(all), func(a, b results.Threshold) int { return rank(a) - rank(b) })
 }
@@ -93,7 +94,7 @@ func (s *ThresholdSum) add(one ThresholdSum) {
 
 // SendsOnly returns the sentence with which the PASS of a run begins if the run could not check delivery.
 func SendsOnly(l locale.Language) string {
-	return l.Sprintf("Passed for sends only: no message was consumed or read back.")
+	return l.Sprintf("Passed for sends only: the run itself consumed no message, and read none back.")
 }
 
 // AbridgedList lists the first few names, and counts the others.

@@ -56,8 +56,12 @@ func countFailures(l locale.Language, name string, runs []*results.Run) (items [
 		return total, true
 	}
 
-	if retries, isKnown := sum(func(g results.WatchedGroup) *int64 { return g.Retries }); isKnown {
+	hidesFailures := func(run *results.Run) bool { return run.WatchedGroup(name).HidesFailures }
+	retries, isKnown := sum(func(g results.WatchedGroup) *int64 { return g.Retries })
+	if isKnown && !slices.ContainsFunc(runs, hidesFailures) {
 		items = append(items, l.Sprintf("%s {retry|retries}", locale.Count(retries)))
+	} else if retries > 0 {
+		items = append(items, l.Sprintf("%s {retry|retries}", "≥"+locale.Count(retries)))
 	} else {
 		items = append(items, l.Sprintf("retries not known"))
 	}

@@ -52,6 +52,13 @@ func otherGroups(ctx context.Context, cfg *Config, topics resources.Set) (all []
 		}
 	}
 
+	// Java lists a group only after its first commit.
+	for _, group := range cfg.resources.OfKind(resources.ConsumerGroup).With(resources.Watch) {
+		if slices.ContainsFunc(topics, func(topic resources.Resource) bool { return topic.PlanName == group.Topic }) {
+			all = append(all, group.Name)
+		}
+	}
+
 	slices.Sort(all)
 	return slices.Compact(all), nil
 }

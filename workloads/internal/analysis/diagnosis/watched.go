@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"math"
+	"slices"
 
 	"rmqbench/internal/i18n"
 	"rmqbench/results"
@@ -91,7 +92,8 @@ func (w watchedGroup) isFailing() bool {
 
 func (w watchedGroup) explainFailures() results.Finding {
 	s := w.summary
-	evidence := i18n.Sprintf("%s {message|messages} arrived", i18n.Count(int64(math.Round(w.countArrivals()))))
+	arrived := max(s.Failed, int64(math.Round(w.countArrivals()))) // the offsets leave out the last moments
+	evidence := i18n.Sprintf("%s {message|messages} arrived", i18n.Count(arrived))
 	if s.Retries != nil {
 		evidence = evidence.And(i18n.Sprintf("%s {retry|retries}", i18n.Count(*s.Retries)))
 	}
@@ -100,7 +102,10 @@ func (w watchedGroup) explainFailures() results.Finding {
 	}
 
 	next := adviseOnHandlerErrors()
-	if w.run.Ledger.Sent > 0 {
+	switch {
+	case w.progress.Offsets.Pops && w.wasInterrupted():
+		next = i18n.Sprintf("a broker or a member was away, and POP repeats what was not acknowledged meanwhile").And(next)
+	case w.run.Ledger.Sent > 0 && s.Failed >= w.run.Ledger.Acked/2:
 		next = next.And(i18n.Sprintf("if it cannot parse the bodies, give the producer a `content` template"))
 	}
 	what := i18n.Sprintf("%s {message|messages} failed or timed out in its handlers", i18n.Count(s.Failed))
@@ -108,6 +113,12 @@ func (w watchedGroup) explainFailures() results.Finding {
 		what = i18n.Sprintf("messages fail or time out in its handlers")
 	}
 	return newFinding(results.CauseFailingHandlers, s.Name, what, evidence, next)
+}
+
+// wasInterrupted reports whether a broker had a known event, or the group has lost a member.
+func (w watchedGroup) wasInterrupted() bool {
+	hasLeft := func(e results.Event) bool { return e.What == results.MembersLeft && e.Group == w.summary.Name }
+	return len(listEvents(w.run)) > 0 || slices.ContainsFunc(w.run.Events, hasLeft)
 }
 
 func adviseOnHandlerErrors() i18n.Message {
@@ -254,7 +265,7 @@ func (w watchedGroup) explainThreads(g overloadedGroup) results.Finding {
 	case busy > 0 && !history.AreSaturated(busy, float64(s.Threads)):
 		return newFinding(results.CauseFallsBehind, g.name, g.describeOnset(),
 			g.describeLimit().And(i18n.Sprintf("the topic keeps only %.1f of a member's %d {thread|threads} busy", busy, s.Threads)),
-			i18n.Sprintf("look for other topics or retries that use its threads, and for a limit on its fetches, such as pullInterval"))
+			i18n.Sprintf("look for a lack of CPU, for other topics that use its threads, or for a limit such as pullInterval"))
 	case needed > limit && withMembers.Size.Queues == 0:
 		withMembers.NextStep = i18n.Sprintf("run %d {member|members}", withMembers.Size.Members)
 		return withMembers

@@ -107,12 +107,15 @@ func (c *Case) evaluateBounded(threshold workloads.Threshold, growth float64) ev
 // growthOf reports whether the backlog of a group has grown too much to be bounded, and at which rate.
 func growthOf(group *results.GroupProgress) (perSecond float64, grows bool) {
 	trend := group.Trend
+	late := group.Overload
+	if trend.Grows() && group.Watched && late != nil && late.Open { // the finding has this rate too
+		return results.PerSecond(late.Rise, fromMillis(late.Millis)), true
+	}
 	if trend.Grows() {
 		return trend.Growth.Rate, true
 	}
 
 	// The median slope misses a group that falls behind in the last third of its phase. A planned pause is no such case.
-	late := group.Overload
 	if late == nil || !late.Open || (late.Members == 0 && !group.Watched) {
 		return trend.Growth.Rate, false
 	}

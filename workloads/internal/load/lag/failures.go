@@ -77,8 +77,11 @@ func (t *OffsetTracker) failuresUntil(phase int) results.Failures {
 // AwaitsRetries reports whether the drain has to go on, because one of the run's own messages waits for
 // a retry, or may have failed unseen.
 func (t *OffsetTracker) AwaitsRetries() bool {
-	own := t.attempts.OwnRetrying
-	return own != nil && (*own > 0 || t.mayHideFailures())
+	return t.hasOwnRetrying() || (t.attempts.OwnRetrying != nil && t.mayHideFailures())
+}
+
+func (t *OffsetTracker) hasOwnRetrying() bool {
+	return t.attempts.OwnRetrying != nil && *t.attempts.OwnRetrying > 0
 }
 
 // mayHideFailures reports whether a failure of the messages from before the current phase is yet to show.

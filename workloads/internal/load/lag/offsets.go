@@ -184,11 +184,13 @@ func (t *OffsetTracker) recordInPhase(r *reading) {
 	p := &t.phases[t.currentPhase]
 	p.addMembers(r.members)
 	p.failures = new(t.failures())
-	if t.hasQueue(func(q *queue) bool { return q.highest < q.mark }) {
+
+	elapsed := at - t.tracker.phases.From(t.currentPhase)
+	awaitsEarlierRetry := t.hasOwnRetrying() && t.attempts.LongestWait >= elapsed
+	if awaitsEarlierRetry || t.hasQueue(func(q *queue) bool { return q.highest < q.mark }) {
 		return
 	}
 
-	elapsed := at - t.tracker.phases.From(t.currentPhase)
 	if p.passed == nil {
 		p.passed = new(elapsed)
 	}
