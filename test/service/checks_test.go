@@ -203,7 +203,7 @@ func checkEvents(t *testing.T, want *truth, got *measurement) {
 	const maxEarlyMillis = 2000
 	followsKill := func(e results.Event) bool { return e.AtMillis >= want.KillMillis-maxEarlyMillis }
 
-	// Only the proxy knows its gRPC clients, and it notices a dead one after two minutes.
+	// Only the proxy knows its gRPC clients.
 	if want.KillMillis > 0 && want.Kind != "grpc" && !slices.ContainsFunc(got.events, followsKill) {
 		t.Errorf("a member was killed after %d ms, but the events are %v", want.KillMillis, got.events)
 	}

@@ -37,7 +37,7 @@ var exemptions = func() map[string]string {
 	add(ofGaps, "outages.", "delayed gaps pathsInUse events places.queues places.servedMillis places.failing")
 	add("the model has no application, and the package lag checks it against one", "phases.groups.", "watched members offsets")
 	add("the model has no application, and test/service checks it against real ones", "",
-		"watched phases.groups.failures phases.groups.trend.maxWaitMillis")
+		"watched phases.observed phases.groups.failures phases.groups.trend.maxWaitMillis")
 	add("it is an estimate, which the package lag checks against known curves", "phases.groups.", "trend.growth overload")
 	add("the model's runs are not searches, and the package search checks them against known limits", "", "search")
 	add("it is prose", "", "verdict.reasons thresholds.actual.code thresholds.actual.args thresholds.advice events.result "+
