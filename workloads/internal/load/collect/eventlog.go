@@ -87,6 +87,18 @@ func (l *EventLog) AddEvent(ev results.Event) {
 	slices.SortStableFunc(l.events, func(a, b results.Event) int { return int(a.AtMillis - b.AtMillis) })
 }
 
+// AddObservedInGroup records and announces an event in a consumer group that the workload has not caused.
+func (l *EventLog) AddObservedInGroup(ev results.Event) {
+	l.AddEvent(ev)
+	l.live.addEvent(results.LiveEvent{
+		AtMillis: ev.AtMillis,
+		Kind:     results.LiveAction,
+		Action:   ev.What,
+		Subject:  ev.Group,
+		Message:  i18n.Sprintf("group %s: %s", ev.Group, ev.Result),
+	})
+}
+
 // AnnounceEvent reports what an event of the workload has done.
 func (l *EventLog) AnnounceEvent(ev results.Event, text i18n.Message) {
 	live := results.LiveEvent{

@@ -485,8 +485,7 @@ func (w *OffsetWatcher) recordMembers(g *observedGroup, members int) {
 		event.Result = i18n.Coded("members.left", "%d {member|members} left, so it has %d", g.members-members, members)
 	}
 
-	w.events.AddEvent(event)
-	w.events.AnnounceEvent(event, event.Result)
+	w.events.AddObservedInGroup(event)
 }
 
 // HaveCaughtUp reports whether the application's groups have committed everything that was stored by a time.

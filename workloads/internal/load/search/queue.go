@@ -131,13 +131,13 @@ func (q *queue) findBusyPeriod(early, late time.Duration) (first, last history.S
 func (q *queue) hasSettled(since time.Duration) bool {
 	state := q.latest()
 
-	patience := q.patience()
+	stallTimeout := q.stallTimeout()
 	if !q.isBusy(state) && state.At-since > q.calmWait {
-		patience = lingerTime // only the messages of others are in transit
+		stallTimeout = lingerTime // only the messages of others are in transit
 	}
 
 	isEmpty := state.Backlog <= q.stuck
-	return state.At >= since+q.delay && (isEmpty || state.At-q.lastChange(since) >= patience)
+	return state.At >= since+q.delay && (isEmpty || state.At-q.lastChange(since) >= stallTimeout)
 }
 
 // lastChange returns when the queue last reached a new peak since a time, or a new low after that peak. A queue at the end of a
@@ -159,7 +159,7 @@ func (q *queue) lastChange(since time.Duration) time.Duration {
 // latest phase with arrivals began.
 func (q *queue) hasHung(loadBegan time.Duration) bool {
 	last := q.latest()
-	if q.filters && last.At-loadBegan < q.patience() {
+	if q.filters && last.At-loadBegan < q.stallTimeout() {
 		return false
 	}
 

@@ -55,9 +55,9 @@ func (s *stepper) abort(cause i18n.Message) {
 	}
 }
 
-// patience returns for how long a queue may stand still before its messages count as stuck. For its first
+// stallTimeout returns for how long a queue may stall before its messages count as stuck. For its first
 // result, a service may have to load classes, look up a route and connect.
-func (q *queue) patience() time.Duration {
+func (q *queue) stallTimeout() time.Duration {
 	if last := q.latest(); q.ofResults && last.Backlog == last.Arrived {
 		return 4 * stuckAfter
 	}
