@@ -41,8 +41,10 @@ files = $(shell grep -rlE --include='*_test.go' '^//go:build .?$(1)' .)
 tagged = -vet=off -tags $(1) -run '^($(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(files) | cut -d ' ' -f 2 | paste -sd '|' -))$$' $(sort $(dir $(files)))
 
 # go test cannot tell that the programs have changed, so the suites that run them must not use its cache.
+# TestDrill compares two clients' outages to within 100 ms, so it runs alone.
 test-e2e: ## the programs and drivers from outside, and the slow tests of the packages
-	@$(GO) test -count 1 -p 3 -timeout 20m $(call tagged,e2e)
+	@$(GO) test -count 1 -p 3 -timeout 20m -skip '^TestDrill$$' $(call tagged,e2e)
+	@$(GO) test -count 1 -tags e2e -run '^TestDrill$$' ./test/e2e
 
 # test-e2e runs each harm with only one driver and consumer mode.
 test-hostile: ## the verdicts and numbers behind a hostile proxy, for each harm, driver and consumer mode; needs Java; ONLY=discard/wire-grpc selects, RMQBENCH=FILE tests another build
