@@ -100,6 +100,13 @@ func (p *Plan) MaxMembers(c *Consumer) int {
 	return members
 }
 
+// MayCrash reports whether an event crashes members of a group.
+func (p *Plan) MayCrash(c *Consumer) bool {
+	return slices.ContainsFunc(p.Phases, func(phase Phase) bool {
+		return slices.ContainsFunc(phase.Events, func(e Event) bool { return e.Crash != nil && e.Crash.Group == c.Name })
+	})
+}
+
 // ProcessingTimes returns the processing times that a group has at the start and after events.
 func (p *Plan) ProcessingTimes(c *Consumer) []Dist {
 	return collectChanges(p, c.Processing, c.Name, func(e *Event) map[string]Dist { return e.Processing })

@@ -34,6 +34,7 @@ const (
 	SQLFilters       Feature = "SQL filters"
 	Redelivery       Feature = "redelivery" // of a message whose handler failed
 	Rewinds          Feature = "rewinds"
+	ConsumerCrashes  Feature = "consumers that crash"
 	SendsByBroker    Feature = "the broker of each send"
 	NodeFaults       Feature = "faults" // those of the kind faults.Process
 )
@@ -128,6 +129,7 @@ func (l *needList) addEvents(phase *Phase) {
 	for _, event := range phase.Events {
 		who := i18n.Sprintf("phase %s", i18n.Quote(phase.Name))
 		l.addIf(event.Rewind != nil, Rewinds, who)
+		l.addIf(event.Crash != nil, ConsumerCrashes, who)
 		if event.Fault != nil {
 			l.addIf(true, featureOf(event.Fault), who)
 		}

@@ -84,6 +84,7 @@ type Event struct {
 	Pause   *Pause
 	Fault   *faults.Fault
 
+	Crash      *Crash          `json:",omitempty"`
 	Processing map[string]Dist `json:",omitempty"` // consumer group → Consumer.Processing from now on
 	Fail       map[string]Fail `json:",omitempty"` // consumer group → Consumer.Fail from now on
 }
@@ -102,6 +103,13 @@ type Rewind struct {
 type Pause struct {
 	Group string
 	For   time.Duration
+}
+
+// Crash ends the oldest members of a group as kill -9 would: they commit, acknowledge and unlock nothing, and do not unregister.
+type Crash struct {
+	Group   string
+	Members int           // at least 1
+	For     time.Duration // after which new members replace them; 0: never
 }
 
 // Faults lists the faults of the plan, in the order of the phases.

@@ -439,12 +439,21 @@ func (p *Plan) writeEvents(b *i18n.Builder) {
 	}
 }
 
+func (c *Crash) describe() i18n.Message {
+	if c.For == 0 {
+		return i18n.Sprintf("consumer group %s loses %d {member|members} in a crash", c.Group, c.Members)
+	}
+	return i18n.Sprintf("consumer group %s loses %d {member|members} in a crash, for %s", c.Group, c.Members, c.For)
+}
+
 func (e Event) describe() i18n.Message {
 	switch {
 	case e.Rewind != nil:
 		return i18n.Sprintf("consumer group %s is reset %s", e.Rewind.Group, e.Rewind.describeTarget())
 	case e.Pause != nil:
 		return i18n.Sprintf("consumer group %s pauses for %s", e.Pause.Group, e.Pause.For)
+	case e.Crash != nil:
+		return e.Crash.describe()
 	case e.Fault != nil:
 		return describeFault(e.Fault)
 	}

@@ -292,7 +292,7 @@ func (s *sourceTexts) addRejections() {
 // storedTerms are the values that reach i18n.Term through variables, and that no package lists.
 var storedTerms = []string{
 	"all brokers", "all nodes", "any master", "any slave", "broker, not registered", "churn",
-	"clients", "controller", "controller follower", "controller leader", "died", "fail", "processing",
+	"clients", "controller", "controller follower", "controller leader", "crash", "died", "fail", "processing",
 	"incomplete", "invalid", "members", "name server", "namesrv", "new client", "new consumer",
 	"others", "pause", "proxy", "rewind", "route", "slave", "the driver",
 	"the faults that were left out", "the files that the workload reads", "the machine", "the seed",

@@ -19,6 +19,8 @@ type Capabilities struct {
 	// HandlesBatches says that a driver calls ConsumerConfig.HandleBatch. Unlike the other features, workloads.BatchHandlers is
 	// refused unless the driver declares it, because a driver that does not know the feature would call the wrong handler.
 	HandlesBatches bool
+	// Crashes says that the consumers of a driver implement Crasher. workloads.ConsumerCrashes is refused without it.
+	Crashes bool
 	// SingleQueue says that a topic has one queue, whatever the plan says.
 	SingleQueue bool
 	// SkipsTLSVerification says that the client cannot verify the certificates of servers, nor present one.
@@ -39,18 +41,19 @@ type SideEffects struct {
 	SetsRequestMode bool
 }
 
-// withoutBatchHandlers adds workloads.BatchHandlers to the features that unsupported explains. unsupported may be nil.
-func withoutBatchHandlers(unsupported func(workloads.Feature) Text) func(workloads.Feature) Text {
-	return func(f workloads.Feature) Text {
-		switch {
-		case f == workloads.BatchHandlers:
-			return i18n.Sprintf("it passes messages to the handler one by one; leave out `batch`, " +
-				"and set `processing` to the time for one message")
-		case unsupported == nil:
-			return i18n.None
-		}
-		return unsupported(f)
+// explainUnsupported is Unsupported, to which it adds the features that a driver has to declare and has not.
+func (c Capabilities) explainUnsupported(f workloads.Feature) Text {
+	switch {
+	case f == workloads.BatchHandlers && !c.HandlesBatches:
+		return i18n.Sprintf("it passes messages to the handler one by one; leave out `batch`, " +
+			"and set `processing` to the time for one message")
+	case f == workloads.ConsumerCrashes && !c.Crashes:
+		return i18n.Sprintf("its consumers can only shut down in order; use `members` instead of `crash` or, " +
+			"for RocketMQ, the driver wire or client-java")
+	case c.Unsupported == nil:
+		return i18n.None
 	}
+	return c.Unsupported(f)
 }
 
 // CheckPlan is CheckNeeds for the needs of a plan, followed by the providers' CheckLimits.

@@ -16,6 +16,13 @@ type Consumer interface {
 	Close(ctx context.Context) error
 }
 
+// Crasher is a Consumer that can end as its process would with kill -9. See Capabilities.Crashes.
+type Crasher interface {
+	// Crash closes the member's connections, without waiting for its handlers. Once it has returned, no commit,
+	// acknowledgement or other request of the member reaches the target. Close must follow, and only frees resources.
+	Crash(ctx context.Context) error
+}
+
 // ConsumerConfig configures one member of a consumer group.
 type ConsumerConfig struct {
 	Group        string

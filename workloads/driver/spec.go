@@ -48,9 +48,7 @@ type Spec struct {
 // it does; see Capabilities.HandlesBatches.
 func (s Spec) Capabilities(o Options) (Capabilities, error) {
 	capabilities, err := s.Describe(o)
-	if !capabilities.HandlesBatches {
-		capabilities.Unsupported = withoutBatchHandlers(capabilities.Unsupported)
-	}
+	capabilities.Unsupported = capabilities.explainUnsupported // the method value keeps a copy with the original function
 	return capabilities, err
 }
 

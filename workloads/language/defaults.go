@@ -147,7 +147,7 @@ func canCount(p *workloads.Plan, metric string) bool {
 
 // changesGroups reports whether the plan rewinds a consumer group, or starts a member during the load.
 func changesGroups(p *workloads.Plan) bool {
-	changesGroup := func(e workloads.Event) bool { return e.Rewind != nil || len(e.Members) > 0 }
+	changesGroup := func(e workloads.Event) bool { return e.Rewind != nil || e.Crash != nil || len(e.Members) > 0 }
 	return slices.ContainsFunc(p.Phases, func(phase workloads.Phase) bool {
 		return slices.ContainsFunc(phase.Events, changesGroup)
 	}) ||

@@ -88,11 +88,13 @@ func (d *decoder) readAction(o *object, action string, phase *workloads.Phase) (
 		e.Rewind = d.readRewind(v, path, phase)
 	case "pause":
 		e.Pause = d.readPause(v, path)
+	case "crash":
+		e.Crash = d.readCrash(v, path)
 	case "fault":
 		e.Fault = d.readFault(v, path)
 	}
 
-	changesGroups := e.Members != nil || e.Processing != nil || e.Fail != nil
+	changesGroups := e.Members != nil || e.Processing != nil || e.Fail != nil || e.Crash != nil
 	return e, changesGroups || e.Rewind != nil || e.Pause != nil || e.Fault != nil
 }
 
@@ -287,6 +289,26 @@ func (d *decoder) readPause(n *node, path string) *workloads.Pause {
 		return nil
 	}
 	return &workloads.Pause{Group: group.Name, For: o.duration("for", time.Second, time.Millisecond, workloads.MaxDuration)}
+}
+
+func (d *decoder) readCrash(n *node, path string) *workloads.Crash {
+	o := d.readObject(n, path, i18n.Plain("`crash`"), "crash")
+	group := d.readEventGroup(o, i18n.Sprintf("for example `crash: {group: fulfilment, for: 5s}`"))
+	if group == nil {
+		return nil
+	}
+
+	if group.Broadcast {
+		o.reject("group", i18n.Sprintf("consumer group %s is broadcast: its members keep their offsets locally", quote(group.Name)),
+			i18n.Sprintf("only the members of a group in clustering mode can crash"))
+		return nil
+	}
+
+	return &workloads.Crash{
+		Group:   group.Name,
+		Members: o.integer("members", 1, 1, maxInstances),
+		For:     o.duration("for", 0, time.Millisecond, workloads.MaxDuration),
+	}
 }
 
 // maxOccurrences bounds how often one event repeats in a phase.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/internal/i18n"
@@ -46,6 +47,7 @@ type consumer struct {
 	ready         chan struct{}
 	ctx           context.Context // ends when Close begins, under mu; pullers and poppers derive theirs from it
 	cancel        context.CancelFunc
+	hasCrashed    atomic.Bool
 	needRebalance chan struct{} // triggers a route update and a rebalance
 	needHeartbeat chan struct{}
 	work          chan workItem
@@ -281,7 +283,7 @@ func (c *consumer) runStep(op driver.Op, f func(context.Context) error) error {
 	defer cancel()
 	err := f(ctx)
 	if err != nil && ctx.Err() == nil {
-		c.nameServers.reportError(op, err)
+		c.reportError(op, err)
 	}
 	return err
 }
@@ -322,10 +324,26 @@ func (c *consumer) Close(ctx context.Context) error {
 
 	c.maintainer.Wait() // returns promptly, because c.ctx cancels its step
 	c.releases.Wait()
-	err = errors.Join(err, c.leaveGroup(ctx))
+	if !c.hasCrashed.Load() {
+		err = errors.Join(err, c.leaveGroup(ctx))
+	}
 	c.client.Close()
 	c.loops.Wait()
 	return err
+}
+
+// Crash implements driver.Crasher. A closed client does not connect again, so all later requests fail.
+func (c *consumer) Crash(context.Context) error {
+	c.hasCrashed.Store(true)
+	c.client.Close()
+	return nil
+}
+
+// reportError reports the error of a request that no caller waits for, unless the member's own crash has caused it.
+func (c *consumer) reportError(op driver.Op, err error) {
+	if !c.hasCrashed.Load() {
+		c.nameServers.reportError(op, err)
+	}
 }
 
 // leaveGroup commits the offsets, unlocks the queues and unregisters the member, in the order that its successors need.
@@ -354,7 +372,7 @@ func (c *consumer) invokeAsync(op driver.Op, addr string, cmd *protocol.Command)
 		if err == nil {
 			err = responseError(resp)
 		}
-		c.nameServers.reportError(op, err)
+		c.reportError(op, err)
 	})
-	c.nameServers.reportError(op, err)
+	c.reportError(op, err)
 }

@@ -196,7 +196,7 @@ func (p *popper) deliver(b *popBatch) bool {
 // handleFailure reports a failed pop, triggers recovery and backs off. It returns false if the popper has been
 // stopped.
 func (p *popper) handleFailure(err error) bool {
-	p.consumer.nameServers.reportError(driver.OpPop, err)
+	p.consumer.reportError(driver.OpPop, err)
 	driver.Notify(p.consumer.needHeartbeat)
 	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
 		driver.Notify(p.consumer.needRebalance)
@@ -253,7 +253,7 @@ func (p *popper) sendToDeadLetters(m *protocol.Message, info *protocol.PopInfo) 
 			return true
 		}
 
-		p.consumer.nameServers.reportError(driver.OpSendBack, err)
+		p.consumer.reportError(driver.OpSendBack, err)
 		if !driver.Sleep(p.ctx, sendBackPause) {
 			break
 		}
@@ -270,7 +270,7 @@ func (b *popBatch) reportResult(code protocol.RequestCode, header protocol.Heade
 		if err == nil {
 			err = responseError(resp)
 		}
-		p.consumer.nameServers.reportError(driver.OpAck, err)
+		p.consumer.reportError(driver.OpAck, err)
 		if err == nil || !isRepeatable(code, err) {
 			return
 		}

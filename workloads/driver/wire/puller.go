@@ -188,7 +188,7 @@ func (p *puller) findStartOffset() bool {
 			return true
 		}
 
-		p.consumer.nameServers.reportError(driver.OpQueryOffset, err)
+		p.consumer.reportError(driver.OpQueryOffset, err)
 		driver.Notify(p.consumer.needRebalance)
 		if !p.sleep(p.consumer.backoff) {
 			return false
@@ -244,7 +244,7 @@ func (p *puller) fetchStartOffset() (int64, error) {
 		// If a group's first commits for a topic arrive together, Java's broker acknowledges all of them but may keep only one
 		// (ConsumerOffsetManager.commitOffset in 5.3.3). The first commits therefore carry the start offsets, which are repeated.
 		_, failed := invoke(ctx, p.consumer.client, q.Addr, commitCommand(p.consumer.cfg.Group, p.queue, at))
-		p.consumer.nameServers.reportError(driver.OpCommit, failed)
+		p.consumer.reportError(driver.OpCommit, failed)
 	}
 
 	return at, err
@@ -439,7 +439,7 @@ func (p *puller) handleFailure(err error) {
 		driver.Notify(p.consumer.needRebalance)
 	}
 
-	p.consumer.nameServers.reportError(driver.OpPull, err)
+	p.consumer.reportError(driver.OpPull, err)
 }
 
 // States of a pull.

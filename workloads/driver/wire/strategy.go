@@ -209,7 +209,7 @@ func (p *puller) sendBack(m *protocol.Message) bool {
 	for range sendBackTries {
 		master := p.replicas().master()
 		if master == "" {
-			p.consumer.nameServers.reportError(driver.OpSendBack, errNoMaster)
+			p.consumer.reportError(driver.OpSendBack, errNoMaster)
 			break
 		}
 
@@ -217,7 +217,7 @@ func (p *puller) sendBack(m *protocol.Message) bool {
 		if err == nil {
 			return true
 		}
-		p.consumer.nameServers.reportError(driver.OpSendBack, err)
+		p.consumer.reportError(driver.OpSendBack, err)
 		if !p.sleep(sendBackPause) {
 			break
 		}
@@ -280,7 +280,7 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 		},
 	})
 
-	p.consumer.nameServers.reportError(driver.OpSendBack, err)
+	p.consumer.reportError(driver.OpSendBack, err)
 	return err == nil
 }
 

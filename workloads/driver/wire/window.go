@@ -180,7 +180,7 @@ func (p *puller) commit() {
 		if err == nil {
 			err = responseError(resp)
 		}
-		p.consumer.nameServers.reportError(driver.OpCommit, err)
+		p.consumer.reportError(driver.OpCommit, err)
 		p.endCommit(next, err == nil, done)
 	}
 	if err := p.consumer.client.GoTimeout(next.addr, commitCommand(p.consumer.cfg.Group, p.queue, next.offset),
@@ -261,7 +261,7 @@ func (p *puller) releaseQueue() {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 
-	p.consumer.nameServers.reportError(driver.OpCommit, p.commitNow(ctx))
+	p.consumer.reportError(driver.OpCommit, p.commitNow(ctx))
 	p.consumer.unlockQueues(ctx, []*puller{p})
 
 	p.consumer.mu.Lock()

@@ -104,7 +104,7 @@ type Driver struct {
 var _ driver.Driver = (*Driver)(nil)
 
 // Capabilities declares that the driver supports every feature.
-var Capabilities = driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), HandlesBatches: true}
+var Capabilities = driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), HandlesBatches: true, Crashes: true}
 
 // New returns a driver. Nothing is connected yet.
 func New(opts Options) (*Driver, error) {

@@ -147,7 +147,12 @@ type receipt struct {
 }
 
 // isDelivery reports whether the receipt is that of a delivery. Only a delivery has a location.
-func (r *receipt) isDelivery() bool { return !r.flags.has(flagHandlerFailed | flagProcessed) }
+func (r *receipt) isDelivery() bool {
+	return !r.flags.has(flagHandlerFailed | flagProcessed | flagInterrupted)
+}
+
+// hasLocation reports whether a receipt says where the message came from.
+func (r *receipt) hasLocation() bool { return r.isDelivery() || r.flags.has(flagInterrupted) }
 
 // isRetry reports whether the broker or the client has marked the delivery as another attempt.
 func (r *receipt) isRetry() bool { return r.flags.has(flagRetryTopic | flagReattempted) }
@@ -177,7 +182,8 @@ const (
 	flagMisrouted
 	flagSkipped // by a rewind; set by the ledger
 	flagProcessed
-	flagBeginsCall // see Processed
+	flagBeginsCall  // see Processed
+	flagInterrupted // a crash has ended the handler
 )
 
 func (f receiptFlags) has(anyOf receiptFlags) bool { return f&anyOf != 0 }

@@ -333,6 +333,12 @@ func dueTimeOf(id *payload.Identity) (due int64, isDelayed bool) {
 	return id.Intended, false
 }
 
+// RecordInterruption records that a crash has ended the handler of a delivery for which RecordDelivery returned isOwn. at is
+// in Unix nanoseconds. The message must then be delivered again.
+func (j *Journal) RecordInterruption(subscriber int, message *driver.Received, id *payload.Identity, at int64) {
+	j.addDelivery(j.subscribers[subscriber], message, id, flagInterrupted, at)
+}
+
 // RecordHandlerFailure records that the handler failed on a delivery for which RecordDelivery returned isOwn. at is in
 // Unix nanoseconds, and must not precede the time of the delivery. The message must then be retried or become a dead
 // letter.

@@ -23,6 +23,7 @@ import (
 //     restart. In a POP group an ack may be lost instead, after which the broker revives the message through the retry
 //     topic. Each event allows one such delivery per message. If messages have no offsets, each event allows one repeat of
 //     any message within requeueWindow; a second copy that arrives in that time cannot be distinguished from a redelivery.
+//     A crash of a member is such an event. A message whose handler it has interrupted is missing until it comes again.
 //   - Copied: the message comes from another offset, and the client had sent the message again (RecordResend).
 //   - Duplicated: none of the above. Any other message that was stored at two offsets is a duplicate.
 
@@ -36,6 +37,10 @@ const (
 	commitDelay   = 20 * time.Second
 	requeueWindow = 30 * time.Second
 	reviveDelay   = 10 * time.Second // how late a broker may notice a missing ack
+
+	// clientExpiry is how long a proxy may keep the messages of a crashed member invisible. Java's proxy renews them until
+	// the client's heartbeats have been missing for 120 s (channelExpiredTimeout), and looks for such clients every 10 s.
+	clientExpiry = 130 * time.Second
 
 	// maxCheckpoints is large enough for the oldest checkpoint to be commitDelay old.
 	maxCheckpoints     = 24
@@ -78,6 +83,19 @@ func (l *Ledger) ExpectRedelivery(group int, now time.Time) {
 	l.beginEvent(group, now, until)
 	l.forEachQueue(group, func(subscriber *subscriber, queue *queueState) {
 		queue.openWindow(subscriber.event, queue.committedFloor(now.UnixNano()), until)
+	})
+}
+
+// ExpectCrash records that members of a group are about to crash. It adds to the event of their departure
+// (ExpectRedelivery) that the messages which they have popped may come back late.
+func (l *Ledger) ExpectCrash(group int, now time.Time) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	l.forEachSubscriber(group, func(subscriber *subscriber) {
+		if subscriber.isPOP() {
+			subscriber.crashedUntil = now.Add(clientExpiry + subscriber.invisibleTime + reviveDelay).UnixNano()
+		}
 	})
 }
 
@@ -266,7 +284,7 @@ func (q *queueState) takeCause(offset int64) cause {
 // event explains one repeat per message.
 func (s *subscription) takeRevival(seq, now int64) bool {
 	until := s.subscriber.reviveUntil
-	if now >= until {
+	if now >= max(until, s.subscriber.crashedUntil) {
 		return false
 	}
 
@@ -286,6 +304,21 @@ func (s *subscription) recordHandlerFailure(seq int64) {
 		s.furtherRetries[seq]++
 	}
 
+	s.awaitRepeat(seq)
+}
+
+// recordInterruption makes the run wait for a message whose handler a crash has ended. It does not if an event has already
+// repeated the message, because another member may then have finished and committed it. queue may be nil.
+func (s *subscription) recordInterruption(queue *queueState, receipt *receipt) {
+	hasRepeated := func(w redeliveryWindow) bool { return w.used.Has(receipt.location.Offset) }
+	wasRedelivered := queue != nil && slices.ContainsFunc(queue.windows, hasRepeated)
+	if !wasRedelivered && !s.revived.Has(receipt.sequence) {
+		s.awaitRepeat(receipt.sequence)
+	}
+}
+
+// awaitRepeat makes the run wait for another delivery of a message, unless the message is dead.
+func (s *subscription) awaitRepeat(seq int64) {
 	becamePending := s.pendingRetries.Add(seq)
 	if becamePending && !s.dead.Has(seq) {
 		s.account.pendingRetries++

@@ -58,6 +58,7 @@ type subscriber struct {
 	event          int64 // number of the last event, such as a rebalance or a rewind; the first one is 1
 	rebalanceUntil int64 // Unix nanoseconds until which queues may still be reassigned
 	reviveUntil    int64 // Unix nanoseconds until which messages popped before the last event may be revived
+	crashedUntil   int64 // the same for the messages that crashed members had popped
 	pendingRewind  int64 // event of a rewind whose target is not known yet, or 0
 	hasSkipped     bool  // some rewind went forward
 }

@@ -133,7 +133,7 @@ func (w *worker) collectReceipts(index, stripe int, receipts []receipt) {
 
 		// An unknown producer is valid here: the message is foreign.
 		isValid := stripeOf(receipt.producer) == stripe && isIndex(int(receipt.subscriber), w.subscribers)
-		if isValid && receipt.isDelivery() {
+		if isValid && receipt.hasLocation() {
 			isValid = generator.translateBroker(&receipt.location)
 		}
 		if !isValid {
@@ -243,11 +243,13 @@ func (w *worker) applyReceipts(stripe int) {
 // applyReceipt applies as much of a receipt as can be decided. It returns false if the receipt must be held.
 func (w *worker) applyReceipt(receipt *receipt) (done bool) {
 	isDelivery := receipt.isDelivery()
+	subscriber := w.subscribers[receipt.subscriber]
 
 	var queue *queueState
-	if isDelivery {
-		subscriber := w.subscribers[receipt.subscriber]
+	if receipt.hasLocation() {
 		queue = w.queueOf(subscriber, receipt.location.Broker, receipt.location.Queue, receipt.flags.has(flagRetryTopic))
+	}
+	if isDelivery {
 		w.noteProgress(subscriber, receipt)
 	}
 	if queue != nil && w.concurrent {
@@ -292,6 +294,8 @@ func (w *worker) applyReceipt(receipt *receipt) (done bool) {
 	case isPastWatermark:
 		// If the failure were applied now, an earlier repeat that has not been reported yet would pass for its retry.
 		return false
+	case receipt.flags.has(flagInterrupted) && !isForeign:
+		subscription.recordInterruption(queue, receipt)
 	case !isForeign:
 		subscription.recordHandlerFailure(receipt.sequence)
 	}

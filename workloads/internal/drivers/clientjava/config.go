@@ -138,6 +138,7 @@ func describe(o driver.Options) (driver.Capabilities, error) {
 		Unsupported:          c.explainMissingFeature,
 		CheckLimits:          c.checkLimits,
 		HandlesBatches:       true,
+		Crashes:              true,
 		SkipsTLSVerification: c.library.isGRPC(), // rocketmq-client-java trusts every certificate
 		SideEffects:          driver.SideEffects{TraceTopics: c.traceTopics(), SetsRequestMode: !c.library.isGRPC()},
 	}

@@ -339,6 +339,12 @@ func (c *consumer) Close(ctx context.Context) error {
 	return err
 }
 
+// Crash implements driver.Crasher.
+func (c *consumer) Crash(ctx context.Context) error {
+	_, err := c.jvm.call(ctx, frameCrash, func(e *encoder) { e.putInt(int(c.id)) })
+	return err
+}
+
 // stopHandling returns when the handler will not be called again.
 func (c *consumer) stopHandling() {
 	c.mu.Lock()

@@ -14,13 +14,14 @@ import (
 // Both sides are always of the same build, so there are no versions. adapter/common/Frame.java is the counterpart.
 type frameType byte
 
-// The frames to the JVM. Each of the first five is a call: it begins with a number, which its reply repeats.
+// The frames to the JVM. Each of the first six is a call: it begins with a number, which its reply repeats.
 const (
 	frameReadClock     frameType = iota + 1
 	frameCheckSettings           // the user's settings
 	frameStartProducer           // a clientSpec
 	frameStartConsumer           // a clientSpec
 	frameClose                   // the ID of a client
+	frameCrash                   // the ID of a consumer
 	frameSend                    // see producer.encodeSend
 	frameVerdict                 // see jvm.sendVerdict
 )

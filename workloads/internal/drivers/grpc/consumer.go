@@ -116,6 +116,21 @@ func (c *consumer) Close(ctx context.Context) error {
 	return errors.Join(ctx.Err(), c.close(ctx))
 }
 
+// Crash implements driver.Crasher. Clients share their connections, so it resets the member's streams instead. A proxy
+// knows a client only by its streams, and cannot tell the difference.
+func (c *consumer) Crash(context.Context) error {
+	c.cancel()
+	c.stopPolls()
+	<-c.stopped
+
+	for _, s := range c.sessions {
+		if s != nil {
+			s.Close()
+		}
+	}
+	return nil
+}
+
 func (c *consumer) drain() {
 	c.mu.Lock()
 	c.stop()

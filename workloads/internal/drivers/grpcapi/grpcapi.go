@@ -26,7 +26,7 @@ import (
 // Capabilities declares what a driver can do over gRPC.
 func Capabilities(name string) driver.Capabilities {
 	provider := i18n.Sprintf("the driver %s over gRPC", name)
-	return driver.Capabilities{Provider: provider, HandlesBatches: true, Unsupported: func(f workloads.Feature) i18n.Message {
+	return driver.Capabilities{Provider: provider, HandlesBatches: true, Crashes: true, Unsupported: func(f workloads.Feature) i18n.Message {
 		why := map[workloads.Feature]i18n.Message{
 			workloads.Requests:      i18n.Sprintf("the gRPC protocol has no replies"),
 			workloads.OneWaySends:   i18n.Sprintf("over gRPC, every send gets a response"),

@@ -75,6 +75,12 @@ func (a *Aggregator) Resize(group, members int) {
 	g.members = members
 }
 
+// Crash records that members are about to crash, after which the group has a number of members left.
+func (a *Aggregator) Crash(group, membersLeft int) {
+	a.Resize(group, membersLeft)
+	a.Ledger.ExpectCrash(group, a.start.Add(a.now))
+}
+
 // EndStart records that the new members of a group own their queues, or have failed to start.
 func (a *Aggregator) EndStart(group int) { a.groups[group].isStarting = false }
 

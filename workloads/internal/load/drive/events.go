@@ -82,6 +82,8 @@ func (s *Scheduler) applyEvent(ctx context.Context, at time.Duration, ev *worklo
 	case ev.Pause != nil:
 		s.pauseGroup(at, ev.Pause)
 		s.SampleLag(at+ev.Pause.For, s.Groups.byName(ev.Pause.Group).Spec)
+	case ev.Crash != nil:
+		s.startCrash(ctx, at, ev.Crash)
 	case ev.Fault != nil:
 		s.Faults.startFault(ctx, at, ev.Fault)
 	}

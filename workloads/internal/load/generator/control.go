@@ -36,6 +36,8 @@ type Control interface {
 	Pause(ctx context.Context, p Pause) error
 	// Leave closes a member, which commits its offsets. The member is gone even after an error.
 	Leave(ctx context.Context, m MemberID) error
+	// Crash ends a member as kill -9 would. The member is gone even after an error.
+	Crash(ctx context.Context, m MemberID) error
 	// AwaitQuota returns when this generator's messages of an open-ended phase have a result, or the phase is over.
 	AwaitQuota(ctx context.Context, phase int) error
 	// EndPhase ends a phase early.

@@ -167,6 +167,11 @@ func (g *Generator) Leave(ctx context.Context, m MemberID) error {
 	return g.unlessStopped(ctx, func(context.Context) error { return g.groups[m.Group].closeMember(m.Number) })
 }
 
+// Crash implements Control.
+func (g *Generator) Crash(ctx context.Context, m MemberID) error {
+	return g.unlessStopped(ctx, func(ctx context.Context) error { return g.groups[m.Group].crashMember(ctx, m.Number) })
+}
+
 // Pause implements Control.
 func (g *Generator) Pause(_ context.Context, p Pause) error {
 	g.groups[p.Group].pauseUntil(p.Until)

@@ -2,6 +2,7 @@ package generator
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -129,7 +130,7 @@ func (g *group) handlesAtOnce() bool {
 	plan := g.layout.Plan
 	mayPause := g.spec.Pause.Period > 0 || plan.ConsumesOnly() || slices.ContainsFunc(plan.Phases, isPausedIn)
 	works := g.processes || g.spec.Batch > 1 || g.spec.Publish != nil || g.spec.Reply.Kind != ""
-	return !mayPause && !g.mayFail && !g.Guarded && !works
+	return !mayPause && !g.mayFail && !g.Guarded && !works && !plan.MayCrash(g.spec)
 }
 
 func (g *group) currentMembers() map[int]*member {
@@ -250,6 +251,29 @@ func (g *group) closeMember(number int) error {
 		return i18n.Errorf("closing consumer %s: %w", m.name, err)
 	}
 	return nil
+}
+
+// crashMember ends a member as kill -9 would. The connections close first, so that the target learns nothing of how the
+// handlers end.
+func (g *group) crashMember(ctx context.Context, number int) error {
+	m := g.currentMembers()[number]
+	if m == nil {
+		return nil
+	}
+
+	var err error
+	if crasher, canCrash := m.consumer.(driver.Crasher); canCrash {
+		err = crasher.Crash(ctx)
+	} else {
+		err = errors.ErrUnsupported // the driver has declared a capability that it lacks
+	}
+	if err != nil {
+		return errors.Join(i18n.Errorf("crashing consumer %s: %w", m.name, err), g.closeMember(number))
+	}
+
+	m.hasCrashed.Store(true)
+	m.cancelProcessing()
+	return g.closeMember(number)
 }
 
 func (g *group) close(log *slog.Logger) {

@@ -3,6 +3,7 @@ package generator
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/internal/i18n"
@@ -28,6 +29,7 @@ type member struct {
 	consumer    driver.Consumer
 	leaving     chan struct{} // closed when processing must end at once
 	leavingOnce sync.Once
+	hasCrashed  atomic.Bool // no handler begins or finishes any more
 	deliveries  *deliveryLog
 	replies     *random.Sequence
 	replyMu     sync.Mutex
@@ -79,6 +81,10 @@ func (m *member) handleDelivery(r *driver.Received) error {
 	}
 
 	now := m.awaitUnpaused(r.Age)
+	if m.hasCrashed.Load() {
+		return driver.ErrDeclined
+	}
+
 	id, isOwn := m.receiveMessage(r, now)
 	if !isOwn {
 		return nil
@@ -97,6 +103,10 @@ func (m *member) handleBatch(messages []*driver.Received) error {
 	*batch = (*batch)[:0]
 
 	now := m.awaitUnpaused(messages[0].Age)
+	if m.hasCrashed.Load() {
+		return driver.ErrDeclined
+	}
+
 	for _, r := range messages {
 		if id, isOwn := m.receiveMessage(r, now); isOwn {
 			*batch = append(*batch, delivery{Received: r, id: id})
@@ -113,6 +123,10 @@ func (m *member) handleBatch(messages []*driver.Received) error {
 // run has not sent them, even if the service has copied the identity of a request.
 func (m *member) handleResult(r *driver.Received) error {
 	now := m.awaitUnpaused(r.Age)
+	if m.hasCrashed.Load() {
+		return driver.ErrDeclined
+	}
+
 	if m.isOfOtherTopic(r) {
 		m.recordDelivery(r, now) // as misrouted
 	} else {
@@ -189,6 +203,11 @@ func (m *member) processBatch(batch []delivery, began time.Time) (err error) {
 		took, err = m.occupyWorker(batch, err)
 	}
 
+	if m.hasCrashed.Load() {
+		m.recordInterruption(batch)
+		return driver.ErrDeclined
+	}
+
 	if !m.layout.Plan.ConsumesOnly() {
 		for i := range batch {
 			m.recordTimes(&batch[i], began, took, len(batch))
@@ -221,6 +240,22 @@ func (m *member) expectAgain(batch []delivery, now time.Time) {
 	}
 }
 
+// recordInterruption tells the ledger that a crash has ended the handler of a batch, which the group must therefore get again.
+func (m *member) recordInterruption(batch []delivery) {
+	if m.layout.Plan.ConsumesOnly() { // such a run expects no particular message
+		return
+	}
+
+	now := m.clock.Timestamp().UnixNano()
+	for i := range batch {
+		inJournal := *batch[i].Received
+		if m.topics.Count > 0 { // as in recordDelivery
+			inJournal.Queue = m.topics.QueueOf(&inJournal)
+		}
+		m.records.journal.RecordInterruption(m.subscriber, &inJournal, &batch[i].id, now)
+	}
+}
+
 // occupyWorker takes the processing time of a batch and then publishes its messages, unless failure is set. It returns how
 // long that took, and the result of the handler.
 func (m *member) occupyWorker(batch []delivery, failure error) (took time.Duration, err error) {
@@ -233,7 +268,7 @@ func (m *member) occupyWorker(batch []delivery, failure error) (took time.Durati
 	took = w.simulateProcessing(&processing, version, m.slowdown, m.leaving)
 
 	err = failure
-	if failure == nil && m.spec.Publish != nil {
+	if failure == nil && m.spec.Publish != nil && !m.hasCrashed.Load() {
 		err = m.publishBatch(w.publisher, batch)
 		took = m.clock.Timestamp().Sub(began)
 	}
@@ -252,7 +287,9 @@ func (m *member) publishBatch(p *publisher, batch []delivery) error {
 
 		p.flow = key.Text(m.records.flows.NextBranch(m.index, flow.BranchOf(d.Received)))
 		if !p.publish(m.step.Load(), d, m.leaving) {
-			m.expectAgain(batch, m.clock.Timestamp())
+			if !m.hasCrashed.Load() { // see recordInterruption
+				m.expectAgain(batch, m.clock.Timestamp())
+			}
 			return driver.ErrDeclined
 		}
 	}

@@ -23,6 +23,7 @@ const (
 	startMethod          command[time.Time]     = "load.start"
 	pauseMethod          command[Pause]         = "load.pause"
 	leaveMethod          command[MemberID]      = "load.leave"
+	crashMethod          command[MemberID]      = "load.crash"
 	awaitQuotaMethod     command[int]           = "load.awaitQuota"
 	endPhaseMethod       command[PhaseEnd]      = "load.endPhase"
 	beginPhaseMethod     command[PhaseStart]    = "load.beginPhase"
@@ -46,6 +47,7 @@ func Serve(conn *rpc.Conn, g Control) {
 	handleCommand(conn, startMethod, g.Start)
 	handleCommand(conn, pauseMethod, g.Pause)
 	handleCommand(conn, leaveMethod, g.Leave)
+	handleCommand(conn, crashMethod, g.Crash)
 	handleCommand(conn, awaitQuotaMethod, g.AwaitQuota)
 	handleCommand(conn, endPhaseMethod, g.EndPhase)
 	handleCommand(conn, beginPhaseMethod, g.BeginPhase)
@@ -117,6 +119,10 @@ func (r remote) Pause(ctx context.Context, p Pause) error { return callCommand(c
 
 func (r remote) Leave(ctx context.Context, m MemberID) error {
 	return callCommand(ctx, r, leaveMethod, m)
+}
+
+func (r remote) Crash(ctx context.Context, m MemberID) error {
+	return callCommand(ctx, r, crashMethod, m)
 }
 
 func (r remote) AwaitQuota(ctx context.Context, phase int) error {

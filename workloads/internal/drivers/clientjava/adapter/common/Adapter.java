@@ -23,12 +23,17 @@ final class Adapter {
 
         Producer startProducer(ClientSpec spec) throws Exception;
 
-        AutoCloseable startConsumer(ClientSpec spec, Listener listener) throws Exception;
+        Consumer startConsumer(ClientSpec spec, Listener listener) throws Exception;
     }
 
     interface Producer extends AutoCloseable {
         /** Sends as an application's thread does, and returns when the client has given up or succeeded. */
         Outcome send(Send send);
+    }
+
+    interface Consumer extends AutoCloseable {
+        /** Closes the client's connections, and keeps it from making any further request. */
+        void crash() throws Exception;
     }
 
     interface Task {
@@ -135,9 +140,17 @@ final class Adapter {
             case Frame.CLOSE:
                 closeClient(command.getInt());
                 break;
+            case Frame.CRASH:
+                crashConsumer(command.getInt());
+                break;
             default:
                 throw new IllegalArgumentException("unknown command " + command.type);
         }
+    }
+
+    private void crashConsumer(int id) throws Exception {
+        listeners.get(id).close();
+        ((Consumer) clients.get(id)).crash();
     }
 
     private void closeClient(int id) throws Exception {

@@ -16,16 +16,17 @@ final class Frame {
     static final byte START_PRODUCER = 3;
     static final byte START_CONSUMER = 4;
     static final byte CLOSE = 5;
-    static final byte SEND = 6;
-    static final byte VERDICT = 7;
+    static final byte CRASH = 6;
+    static final byte SEND = 7;
+    static final byte VERDICT = 8;
 
     // To the driver.
-    static final byte REPLY = 8;
-    static final byte HEARTBEAT = 9;
-    static final byte RESULT = 10;
-    static final byte READY = 11;
-    static final byte DELIVERY = 12;
-    static final byte REQUEST_ERROR = 13;
+    static final byte REPLY = 9;
+    static final byte HEARTBEAT = 10;
+    static final byte RESULT = 11;
+    static final byte READY = 12;
+    static final byte DELIVERY = 13;
+    static final byte REQUEST_ERROR = 14;
 
     private Frame() {
     }

@@ -1,5 +1,6 @@
 package rmqbench;
 
+import java.lang.reflect.Field;
 import java.lang.reflect.Method;
 import java.nio.ByteBuffer;
 import java.time.Duration;
@@ -23,10 +24,11 @@ import org.apache.rocketmq.client.apis.consumer.PushConsumerBuilder;
 import org.apache.rocketmq.client.apis.consumer.SimpleConsumer;
 import org.apache.rocketmq.client.apis.consumer.SimpleConsumerBuilder;
 import org.apache.rocketmq.client.apis.message.MessageView;
+import org.apache.rocketmq.client.java.impl.ClientImpl;
 import org.apache.rocketmq.client.java.message.MessageViewImpl;
 
 /** A PushConsumer or, for the kinds PULL and POP, a SimpleConsumer with an application's loops around it. */
-final class GrpcConsumer implements AutoCloseable {
+final class GrpcConsumer implements Adapter.Consumer {
     private static final long FAILURE_PAUSE_MILLIS = 100;
     private static final long SHUTDOWN_POLL_NANOS = TimeUnit.MILLISECONDS.toNanos(20);
 
@@ -38,6 +40,7 @@ final class GrpcConsumer implements AutoCloseable {
     private final AutoCloseable consumer;
     /** The threads that call the listener of a PushConsumer. They may do so before the builder has returned. */
     private final CompletableFuture<ExecutorService> listenerThreads = new CompletableFuture<>();
+    private volatile boolean hasCrashed;
 
     GrpcConsumer(ClientSpec spec, Listener listener) throws Exception {
         this.spec = spec;
@@ -116,6 +119,9 @@ final class GrpcConsumer implements AutoCloseable {
                 request = GrpcLibrary.ACK_MESSAGE;
                 handleMessages(simple, messages);
             } catch (ClientException | RuntimeException e) {
+                if (hasCrashed) {
+                    return;
+                }
                 listener.link.reportError(request, GrpcLibrary.describeFailure(e));
                 Thread.sleep(FAILURE_PAUSE_MILLIS);
             }
@@ -177,8 +183,40 @@ final class GrpcConsumer implements AutoCloseable {
         }
     }
 
+    /** The client keeps a closed channel in its table, so every later request fails. It has no public way to its channels. */
+    @Override
+    public void crash() throws ReflectiveOperationException {
+        hasCrashed = true;
+
+        Object manager = readField(ClientImpl.class, consumer, "clientManager");
+        Map<?, ?> rpcClients = (Map<?, ?>) readField(manager.getClass(), manager, "rpcClientTable");
+        for (Object rpcClient : rpcClients.values()) {
+            Field channel = rpcClient.getClass().getDeclaredField("channel");
+            channel.setAccessible(true);
+            channel.getType().getMethod("shutdownNow").invoke(channel.get(rpcClient));
+        }
+    }
+
+    private static Object readField(Class<?> type, Object object, String name) throws ReflectiveOperationException {
+        Field field = type.getDeclaredField(name);
+        field.setAccessible(true);
+        return field.get(object);
+    }
+
     @Override
     public void close() throws Exception {
-        consumer.close();
+        if (!hasCrashed) {
+            consumer.close();
+            return;
+        }
+
+        // The client would wait for requests that cannot succeed.
+        Adapter.inBackground(() -> {
+            try {
+                consumer.close();
+            } catch (IllegalStateException e) {
+                // Only its threads are left.
+            }
+        });
     }
 }

@@ -56,7 +56,7 @@ public final class GrpcLibrary implements Adapter.Library {
     }
 
     @Override
-    public AutoCloseable startConsumer(ClientSpec spec, Listener listener) throws Exception {
+    public Adapter.Consumer startConsumer(ClientSpec spec, Listener listener) throws Exception {
         return new GrpcConsumer(spec, listener);
     }
 

@@ -25,7 +25,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
 /** A DefaultMQPushConsumer or, for the kind PULL, a DefaultLitePullConsumer with an application's loop around it. */
-final class RemotingConsumer implements AutoCloseable {
+final class RemotingConsumer implements Adapter.Consumer {
     private static final long POLL_MILLIS = 100;
 
     /** How long closing waits for the batch that the loop of a pull consumer is handling. */
@@ -35,11 +35,13 @@ final class RemotingConsumer implements AutoCloseable {
     private final Listener listener;
     private final Allocation allocation = new Allocation();
     private final AutoCloseable consumer;
+    private final RequestHook requests;
     private DefaultMQProducer replier;
 
     RemotingConsumer(ClientSpec spec, Listener listener, RequestHook requests) throws Exception {
         this.spec = spec;
         this.listener = listener;
+        this.requests = requests;
 
         if (spec.replies) {
             replier = new DefaultMQProducer(spec.group, requests);
@@ -48,10 +50,10 @@ final class RemotingConsumer implements AutoCloseable {
             spec.settings.ofUserOnly().applyTo(replier);
             replier.start();
         }
-        consumer = spec.kind == ClientSpec.Kind.PULL ? startPullConsumer(requests) : startPushConsumer(requests);
+        consumer = spec.kind == ClientSpec.Kind.PULL ? startPullConsumer() : startPushConsumer();
     }
 
-    private AutoCloseable startPushConsumer(RequestHook requests) throws Exception {
+    private AutoCloseable startPushConsumer() throws Exception {
         DefaultMQPushConsumer push = new DefaultMQPushConsumer(spec.group, requests, allocation);
         configure(push);
         for (String topic : spec.topics) {
@@ -79,7 +81,7 @@ final class RemotingConsumer implements AutoCloseable {
         return () -> requests.leaveGroup(push::shutdown);
     }
 
-    private AutoCloseable startPullConsumer(RequestHook requests) throws Exception {
+    private AutoCloseable startPullConsumer() throws Exception {
         DefaultLitePullConsumer pull = new DefaultLitePullConsumer(spec.group, requests);
         pull.setAllocateMessageQueueStrategy(allocation);
         pull.setAutoCommit(false);
@@ -160,7 +162,9 @@ final class RemotingConsumer implements AutoCloseable {
         try {
             replier.send(MessageUtil.createReplyMessage(request, body));
         } catch (Exception e) {
-            listener.link.reportError(RequestHook.SEND_REPLY_MESSAGE, RemotingProducer.describeFailure(e));
+            if (!requests.isBlocked()) {
+                listener.link.reportError(RequestHook.SEND_REPLY_MESSAGE, RemotingProducer.describeFailure(e));
+            }
         }
     }
 
@@ -178,9 +182,18 @@ final class RemotingConsumer implements AutoCloseable {
         return delivery;
     }
 
+    /** The shutdown gets no request through, so the brokers see only that it closes the connections. */
+    @Override
+    public void crash() {
+        requests.block();
+        Adapter.inBackground(consumer::close);
+    }
+
     @Override
     public void close() throws Exception {
-        consumer.close();
+        if (!requests.isBlocked()) {
+            consumer.close();
+        }
         if (replier != null) {
             Adapter.inBackground(replier::shutdown);
         }

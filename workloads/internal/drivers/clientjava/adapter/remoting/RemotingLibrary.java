@@ -39,7 +39,7 @@ public final class RemotingLibrary implements Adapter.Library {
     }
 
     @Override
-    public AutoCloseable startConsumer(ClientSpec spec, Listener listener) throws Exception {
+    public Adapter.Consumer startConsumer(ClientSpec spec, Listener listener) throws Exception {
         return new RemotingConsumer(spec, listener, new RequestHook(newSigner(spec), link));
     }
 

@@ -4,6 +4,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import org.apache.rocketmq.remoting.RPCHook;
+import org.apache.rocketmq.remoting.exception.RemotingConnectException;
 import org.apache.rocketmq.remoting.protocol.RemotingCommand;
 
 /** Sees the requests of one client. It signs them, and reports the errors that the client would only log. */
@@ -23,6 +24,7 @@ final class RequestHook implements RPCHook {
     private final ThreadLocal<Send> currentRequest = new ThreadLocal<>();
     private final Map<RemotingCommand, Send> requests = new ConcurrentHashMap<>();
     private final CompletableFuture<Void> unregistered = new CompletableFuture<>();
+    private volatile boolean isBlocked;
 
     RequestHook(RPCHook signer, Link link) {
         this.signer = signer;
@@ -58,8 +60,27 @@ final class RequestHook implements RPCHook {
         unregistered.join();
     }
 
+    /** Makes all later requests fail before they are written. */
+    void block() {
+        isBlocked = true;
+    }
+
+    boolean isBlocked() {
+        return isBlocked;
+    }
+
+    /** Throws a checked exception from a method that does not declare it. */
+    @SuppressWarnings("unchecked")
+    private static <E extends Exception> void throwUndeclared(Exception e) throws E {
+        throw (E) e;
+    }
+
     @Override
     public void doBeforeRequest(String address, RemotingCommand request) {
+        if (isBlocked) { // an unchecked exception would abort the client's shutdown before it closes the connections
+            RequestHook.<RuntimeException>throwUndeclared(new RemotingConnectException(address));
+        }
+
         if (request.getCode() == SEND_MESSAGE || request.getCode() == SEND_MESSAGE_V2) {
             Send repeated = requests.get(request);
             if (repeated != null) {
