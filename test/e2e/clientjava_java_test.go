@@ -126,3 +126,8 @@ func TestClientJavaLeavesForeignMessages(t *testing.T) {
 		})
 	}
 }
+
+func TestClientJavaConsumersCrash(t *testing.T) {
+	t.Run("remoting", func(t *testing.T) { runCrash(t, "mode: push", coldJavaClient, harness.QuickClientJVM()) })
+	t.Run("grpc", func(t *testing.T) { runCrash(t, crashOfPOP, coldJavaClient+overGRPC, harness.QuickClientJVM()) })
+}

@@ -76,6 +76,12 @@ func (s *fixture) fail(seq int64) {
 	s.l.RecordHandlerFailure(0, id)
 }
 
+func (s *fixture) interrupt(seq int64) {
+	id, r := s.at(seq)
+	s.l.Journal.RecordInterruption(0, r, &id, s.l.time())
+	s.l.sync(nil)
+}
+
 func (s *fixture) rewind(to int64) {
 	s.l.BeginRewind(0, s.now)
 	s.l.EndRewind(0, map[driver.Queue]int64{{Broker: "b"}: to}, nil)
@@ -132,6 +138,20 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(0, 100, First)
 			s.fail(7)
 		}, counts{Received: 100, Left: 1}},
+		{"a crash interrupts two handlers, and one message comes again", func(s *fixture) {
+			s.get(0, 100, First)
+			s.l.ExpectRedelivery(0, s.now)
+			s.interrupt(7)
+			s.interrupt(8)
+			s.get(7, 8, Redelivered)
+			s.get(7, 8, Duplicated) // an interruption allows no retry
+		}, counts{Received: 100, Redelivered: 1, Duplicated: 1, Left: 1}},
+		{"another member has got the message before the interruption is recorded", func(s *fixture) {
+			s.get(0, 100, First)
+			s.l.ExpectRedelivery(0, s.now)
+			s.get(7, 8, Redelivered)
+			s.interrupt(7)
+		}, counts{Received: 100, Redelivered: 1}},
 		{"the last attempt failed and is dead", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
@@ -560,4 +580,23 @@ func TestKeysWithoutEndAreBounded(t *testing.T) {
 			t.Errorf("%s: result %d, want %d", c.name, got, c.want)
 		}
 	}
+}
+
+// A proxy keeps the messages of a crashed member invisible until it has noticed the crash.
+func TestLateRevivalAfterCrash(t *testing.T) {
+	t.Parallel()
+
+	s := newFixture(t, Group{InvisibleTime: 10 * time.Second})
+	s.send(0, 2)
+	s.get(0, 2, First)
+
+	s.l.ExpectRedelivery(0, s.now)
+	s.l.ExpectCrash(0, s.now)
+	s.pass(5 * time.Second)
+	s.l.ExpectRedelivery(0, s.now) // the replacement joins
+
+	s.pass(clientExpiry)
+	s.retry(0, 0, Redelivered)
+	s.pass(time.Minute)
+	s.retry(1, 1, Duplicated)
 }
