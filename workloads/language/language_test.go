@@ -230,6 +230,28 @@ func TestSummaryOfCountedPhases(t *testing.T) {
 	golden(t, "counted.txt", p.Summary().Text+p.Curve(60, 4).Text)
 }
 
+const crashing = `
+consumers: {c: {members: 3}}
+phases:
+  a: {duration: 5s, arrivals: 5/s, events: [{at: 1s, crash: {group: c, members: 2, for: 1s}}, {at: 3s, crash: {group: c}}]}
+`
+
+func TestCrashEvent(t *testing.T) {
+	t.Parallel()
+
+	p := parse(t, crashing)
+	for _, want := range []string{"c loses 2 members in a crash, for 1s\n", "c loses 1 member in a crash\n"} {
+		if summary := p.Summary().Text; !strings.Contains(summary, want) {
+			t.Errorf("%q is not in:\n%s", want, summary)
+		}
+	}
+
+	_, err := Parse("x.yaml", []byte(strings.Replace(crashing, "members: 3", "broadcast: true", 1)), nil)
+	if err == nil || !strings.Contains(err.Error(), "is broadcast") {
+		t.Errorf("a broadcast group may crash: %v", err)
+	}
+}
+
 // TestEveryField checks that YAML can set every field of a Plan, except the computed ones.
 func TestEveryField(t *testing.T) {
 	t.Parallel()
@@ -254,7 +276,7 @@ func TestEveryField(t *testing.T) {
 	}
 	for _, text := range []string{
 		chainAndService, full, fuller, files, captured, collected, disasters, storageFaults, counted, ombSample + "producerRate: 0",
-		watching + "thresholds: [lag bounded]",
+		watching + "thresholds: [lag bounded]", crashing,
 	} {
 		p, err := Parse(filepath.Join(dir, "x.yaml"), []byte(text), settingtest.Flags("seed=3"))
 		if err != nil {
