@@ -118,18 +118,20 @@ type localCluster struct {
 	profile  *Profile
 	opt      Options // with absolute paths
 	adapter  target.Adapter
-	launcher target.Launcher
-	tempDir  string       // the data directory, if Stop has to remove it
-	slots    []*nodeSlot  // in the profile's order
-	relay    *chaos.Relay // nil unless network faults were requested
+	launcher target.Launcher // with which the nodes first start
+	// deployments has that of the profile, followed by one for each of opt.RollingRestarts.
+	deployments []*deployment
+	tempDir     string       // the data directory, if Stop has to remove it
+	slots       []*nodeSlot  // in the profile's order
+	relay       *chaos.Relay // nil unless network faults were requested
 
 	restartGrace time.Duration // shorter in tests
 	exits        chan Exit
 	stopping     chan struct{}
 	stopOnce     sync.Once
 
-	// mu guards the fields below, and the port and process of each slot. A process is started, or one of
-	// the wait groups incremented, only under mu and while stopping is open, so Stop misses none.
+	// mu guards the fields below, and the placement, deployment, launch and process of each slot.
+	// A process is started, or one of the wait groups incremented, only under mu and while stopping is open, so Stop misses none.
 	mu       sync.Mutex
 	settings map[string]string // constant once Start has returned
 	effects  []*Effect         // active faults
@@ -144,7 +146,8 @@ type nodeSlot struct {
 	spec         NodeSpec
 	portOffsets  []int
 	portReserved bool
-	launch       target.Launch
+	deployment   *deployment    // of its next start
+	launch       target.Launch  // likewise
 	sandbox      *chaos.Sandbox // nil unless network or disk faults were requested
 	faultMu      sync.Mutex     // held during a process fault; a node has one at a time
 	proc         *nodeProcess   // nil before the first start
@@ -168,17 +171,18 @@ var errPortTaken = i18n.Errorf("its port was taken meanwhile")
 // start starts all nodes of the profile, or none.
 func (k localKind) start(ctx context.Context, opt Options) (Cluster, error) {
 	p := k.profile
-	adapter := p.adapter(opt)
-	launcher, err := adapter.Launcher(ctx)
+	deployments, err := p.prepareDeployments(ctx, opt)
 	if err != nil {
 		return nil, err
 	}
 
+	launcher := deployments[0].launcher
 	for attempt := 1; ; attempt++ {
 		c := &localCluster{
 			profile:      p,
 			opt:          opt,
-			adapter:      adapter,
+			adapter:      p.adapter(opt),
+			deployments:  deployments,
 			launcher:     launcher,
 			settings:     launcher.Settings(),
 			restartGrace: restartGrace,
@@ -275,7 +279,7 @@ func (c *localCluster) createTempDir() (err error) {
 // createSlots assigns all ports before any node starts, because controllers must know each other's.
 func (c *localCluster) createSlots() (err error) {
 	for i, spec := range c.profile.Nodes {
-		slot := &nodeSlot{index: i, spec: spec, portOffsets: c.launcher.PortOffsets(i)}
+		slot := &nodeSlot{index: i, spec: spec, portOffsets: c.launcher.PortOffsets(i), deployment: c.deployments[0]}
 		slot.Dir = filepath.Join(c.opt.Data, spec.Name)
 		slot.ConfigFile = filepath.Join(c.opt.Data, spec.Name+".conf")
 		c.slots = append(c.slots, slot)
@@ -330,6 +334,8 @@ func (c *localCluster) startNode(ctx context.Context, slot *nodeSlot) error {
 		if err := c.writeConfig(slot); err != nil {
 			return err
 		}
+		c.recordSettings(slot)
+
 		if err := slot.runInit(ctx, c.secretFilter(slot)); err != nil {
 			return err
 		}
@@ -389,12 +395,16 @@ func (c *localCluster) writeConfig(slot *nodeSlot) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	var placements []target.Placement
-	for _, other := range c.slots {
-		placements = append(placements, other.Placement)
+	if isClosed(c.stopping) {
+		return errStopped
 	}
 
-	slot.launch = c.launcher.Configure(slot.index, placements)
+	// The logs that a Java node has written are still kept if a Go node replaces it.
+	earlier := slot.launch
+	slot.launch = slot.deployment.launcher.Configure(slot.index, c.placements())
+	slot.launch.OwnLogs = cmp.Or(slot.launch.OwnLogs, earlier.OwnLogs)
+	slot.launch.GCLogs = cmp.Or(slot.launch.GCLogs, earlier.GCLogs)
+
 	if err := os.MkdirAll(slot.Dir, 0o755); err != nil {
 		return i18n.Errorf("creating the data directory of %s: %w", slot.spec.Name, err)
 	}
@@ -412,11 +422,25 @@ func (c *localCluster) writeConfig(slot *nodeSlot) error {
 		}
 	}
 
+	return nil
+}
+
+// placements returns those of all nodes. The caller holds c.mu.
+func (c *localCluster) placements() (all []target.Placement) {
+	for _, slot := range c.slots {
+		all = append(all, slot.Placement)
+	}
+	return all
+}
+
+// recordSettings adds the settings of a node's first start to Settings.
+func (c *localCluster) recordSettings(slot *nodeSlot) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
 	for key, value := range slot.launch.Settings {
 		c.settings[slot.spec.Name+"."+key] = value
 	}
-
-	return nil
 }
 
 // secretFilter returns a filter for the secrets that a node has been given.
@@ -437,11 +461,12 @@ func (c *localCluster) startProcess(slot *nodeSlot, restart bool) (*nodeProcess,
 		return nil, errStopped
 	}
 
+	deployed := slot.deployment.Profile.spec()
 	node := Node{
 		Name:      slot.spec.Name,
 		Role:      slot.spec.Role,
 		Group:     slot.spec.Group(),
-		Kind:      c.profile.spec().KindOf(&slot.spec),
+		Kind:      deployed.KindOf(&deployed.Nodes[slot.index]),
 		Version:   slot.launch.Version,
 		Address:   slot.Address(),
 		Command:   secret.ConcealCommand(strings.Join(slot.launch.Argv, " ")),
@@ -603,10 +628,12 @@ func (c *localCluster) Endpoints(protocol Protocol) (all []string) {
 	return all
 }
 
-func (c *localCluster) newInspector() target.Inspector {
+func (c *localCluster) newInspector() target.Inspector { return c.newInspectorAt(c.NameServers()) }
+
+func (c *localCluster) newInspectorAt(nameServers []string) target.Inspector {
 	return c.adapter.Inspector(target.Endpoints{
 		ClusterSize: len(c.profile.Nodes),
-		NameServers: c.NameServers(),
+		NameServers: nameServers,
 		Controllers: c.addressesOf(RoleController),
 		Nodes:       c.Nodes,
 	})

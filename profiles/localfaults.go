@@ -196,6 +196,13 @@ func (c *localCluster) injectFault(ctx context.Context, effect *Effect) (finish 
 		return c.freezeNode(effect, slot, process)
 	}
 
+	effect.At = time.Now()
+	if effect.Fault.HandOver {
+		if err := c.handOver(ctx, slot); err != nil {
+			slot.faultMu.Unlock()
+			return nil, err
+		}
+	}
 	return c.terminateNode(effect, slot, process), nil
 }
 
@@ -208,7 +215,7 @@ func (c *localCluster) findSlot(ctx context.Context, nameOrRole string) (*nodeSl
 	if err != nil {
 		return nil, err
 	}
-	return c.slots[slices.IndexFunc(c.slots, func(slot *nodeSlot) bool { return slot.spec.Name == n.Name })], nil
+	return c.slotNamed(n.Name), nil
 }
 
 var errNoRelay = i18n.Errorf("the cluster was started without the relay that network faults need: request them when it starts")
@@ -251,7 +258,6 @@ func (c *localCluster) terminateNode(effect *Effect, slot *nodeSlot, process *no
 		signal = syscall.SIGKILL
 	}
 
-	effect.At = time.Now()
 	_ = process.Signal(signal)
 	close(process.terminating)
 
@@ -269,7 +275,7 @@ func (c *localCluster) terminateNode(effect *Effect, slot *nodeSlot, process *no
 			return err
 		}
 
-		return errors.Join(killed, c.restartNode(slot))
+		return errors.Join(killed, c.recoverNodes([]*nodeSlot{slot}))
 	}
 }
 

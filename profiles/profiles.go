@@ -96,6 +96,8 @@ type Cluster interface {
 	Roles(ctx context.Context) (*Roles, error)
 	// FetchOffsets sets Offset in all replicas of r. A frozen replica delays it by two seconds.
 	FetchOffsets(ctx context.Context, r *Roles)
+	// Maintenance returns nil for an external cluster.
+	Maintenance() Maintenance
 }
 
 // Options are the arguments of Profile.Start.
@@ -120,6 +122,8 @@ type Options struct {
 	// Faults lists the faults that will be injected. Preparing for those of networks and disks, and for power
 	// cuts, makes the cluster a little slower. Other faults need to be listed only for a profile with pods.
 	Faults []faults.Action
+	// RollingRestarts lists the rolling restarts that will be made, in order. Start fetches the software for all of them.
+	RollingRestarts []*faults.RollingRestart
 	// Operator carries out the faults of an external cluster; nil: a LocalOperator that may not delete pods.
 	Operator Operator
 	// ClaimDataDir, if not nil, is called with the temporary directory while that is still empty.

@@ -13,8 +13,8 @@ import (
 	"rmqbench/profiles/faults"
 )
 
-// RecoveryError means that a power cut or a corruption went as planned, and that nodes did not start on what was left
-// of their data. That is a finding about the nodes, and not a failure to inject the fault.
+// RecoveryError means that a fault went as planned, and that nodes did not start again on their data, or did not rejoin
+// the cluster. That is a finding about the nodes, and not a failure to inject the fault.
 type RecoveryError struct{ error }
 
 // Unwrap returns the errors of the nodes, which quote the causes from their logs.
@@ -113,7 +113,7 @@ func (c *localCluster) corruptFiles(effect *Effect, slot *nodeSlot) error {
 	return c.recoverNodes([]*nodeSlot{slot})
 }
 
-// recoverNodes starts nodes whose data may be damaged, each after those that it registers with. Nodes of one role
+// recoverNodes starts nodes again after a fault, each after those that it registers with. Nodes of one role
 // start together, because they may wait for each other.
 func (c *localCluster) recoverNodes(slots []*nodeSlot) error {
 	errs := make([]error, len(slots))

@@ -38,7 +38,7 @@ type BaselineWorkload struct {
 	SHA256      string   `json:"sha256"`                // of the workload's text, after --set
 	FilesSHA256 string   `json:"filesSha256,omitempty"` // of the files that the text includes, if any
 	Seed        uint64   `json:"seed"`
-	LeftOut     []string `json:"leftOut,omitempty"` // fault actions that the machine did not support
+	LeftOut     []string `json:"leftOut,omitempty"` // the faults and groups that the run did not support
 }
 
 func (w BaselineWorkload) diff(other BaselineWorkload) (what, own, others string) {

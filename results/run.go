@@ -95,7 +95,7 @@ type Workload struct {
 	FilesSHA256 string       `json:"filesSha256,omitempty"`
 	Seed        uint64       `json:"seed"`
 	Set         setting.List `json:"set"`               // the settings of all scopes, in the order given
-	LeftOut     []string     `json:"leftOut,omitempty"` // fault actions that the machine did not support
+	LeftOut     []string     `json:"leftOut,omitempty"` // the faults and groups that the run did not support
 	Text        string       `json:"text"`
 	Drill       bool         `json:"drill,omitempty"` // the workload expects outages
 
@@ -354,7 +354,7 @@ type Priority struct {
 // Event is an event of the workload, such as a change of members, or a change of the route that the run observed.
 type Event struct {
 	AtMillis int64 `json:"atMillis"`
-	// What is members, processing, fail, rewind, pause, churn or a fault. Observed events are master, route, down, up,
+	// What is members, processing, fail, rewind, pause, churn, rollingRestart or a fault. Observed events are master, route, down, up,
 	// version, left and joined.
 	What       string `json:"what"`
 	Group      string `json:"group"`
@@ -366,6 +366,9 @@ type Event struct {
 
 	Rewind *Rewind `json:"rewind,omitempty"`
 }
+
+// RollingRestart is the Event.What of a rolling restart. Each restart of a node is a fault of its own.
+const RollingRestart = "rollingRestart"
 
 // MetricFailedEvents is the name of the metric that counts Run.FailedEvents.
 const MetricFailedEvents = "events.failed"

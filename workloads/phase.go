@@ -21,9 +21,13 @@ type Phase struct {
 	// Steered means that the plan's Search decides when the phase begins and ends, if it takes place at all, and by which factor its
 	// rates are multiplied.
 	Steered bool `json:",omitempty"`
+	// Sequential means that the events happen one after another, and that the phase ends with the last of them. A fault or a
+	// rolling restart is over when the cluster is healthy again, and any other event as soon as it has begun. Each At then
+	// counts from the end of the previous event, Duration is MaxDuration, and the rates are constant.
+	Sequential bool `json:",omitempty"`
 
 	Arrivals []Arrivals // at most one for each producer group; a group without one sends nothing
-	Events   []Event    // in order of At
+	Events   []Event    // in the order in which they happen
 }
 
 // DrainName is the name of the drain phase, unless the workload gives it another.
@@ -34,23 +38,38 @@ const DrainName = "drain"
 func (ph Phase) OpenEnded() bool { return ph.Messages > 0 && ph.HasClosedLoop() }
 
 // MayEndEarly reports whether Duration is only an upper bound, so that the times of later phases are not known in advance.
-func (ph Phase) MayEndEarly() bool { return ph.Steered || ph.OpenEnded() }
+func (ph Phase) MayEndEarly() bool { return ph.Steered || ph.Sequential || ph.OpenEnded() }
 
-// Unbounded reports whether the Duration of the phase says nothing about its length: it is steered, or open-ended and was given
-// no duration.
-func (ph Phase) Unbounded() bool { return ph.Steered || (ph.OpenEnded() && ph.Duration == MaxDuration) }
+// Unbounded reports whether the Duration of the phase says nothing about its length: it is steered or sequential, or it is
+// open-ended and was given no duration.
+func (ph Phase) Unbounded() bool {
+	return ph.Steered || ph.Sequential || (ph.OpenEnded() && ph.Duration == MaxDuration)
+}
 
-// KnownDuration is Duration, or 0 for an unbounded phase.
-func (ph Phase) KnownDuration() time.Duration {
-	if ph.Unbounded() {
+// KnownDuration is Duration or, for an unbounded phase, the time that it takes at least.
+func (ph Phase) KnownDuration() (known time.Duration) {
+	if !ph.Unbounded() {
+		return ph.Duration
+	}
+	if !ph.Sequential {
 		return 0
 	}
-	return ph.Duration
+
+	for _, e := range ph.Events {
+		known += e.At
+		if e.Fault != nil {
+			known += e.Fault.For
+		}
+	}
+	return known
 }
 
 // Planned returns the number of messages that a, one of the phase's arrivals, plans.
-// The groups of an open-ended phase are assumed to send equal shares.
+// The groups of an open-ended phase are assumed to send equal shares. For a sequential phase, it is a lower bound.
 func (ph Phase) Planned(a Arrivals) float64 {
+	if ph.Sequential {
+		return a.Planned(ph.KnownDuration())
+	}
 	if ph.OpenEnded() {
 		return float64(ph.Messages) / float64(len(ph.Arrivals))
 	}
@@ -84,7 +103,9 @@ type Event struct {
 	Pause   *Pause
 	Fault   *faults.Fault
 
-	Crash      *Crash          `json:",omitempty"`
+	Crash          *Crash                 `json:",omitempty"`
+	RollingRestart *faults.RollingRestart `json:",omitempty"`
+
 	Processing map[string]Dist `json:",omitempty"` // consumer group → Consumer.Processing from now on
 	Fail       map[string]Fail `json:",omitempty"` // consumer group → Consumer.Fail from now on
 }
@@ -112,7 +133,7 @@ type Crash struct {
 	For     time.Duration // after which new members replace them; 0: never
 }
 
-// Faults lists the faults of the plan, in the order of the phases.
+// Faults lists the faults of the plan, in the order of the phases. A rolling restart counts as the restart of a master.
 func (p *Plan) Faults() []*faults.Fault {
 	var all []*faults.Fault
 	for _, ph := range p.Phases {
@@ -120,9 +141,24 @@ func (p *Plan) Faults() []*faults.Fault {
 			if e.Fault != nil {
 				all = append(all, e.Fault)
 			}
+			if e.RollingRestart != nil {
+				all = append(all, &faults.Fault{Action: faults.Restart, Target: "any master"})
+			}
 		}
 	}
 
+	return all
+}
+
+// RollingRestarts lists the rolling restarts of the plan, in the order in which they happen.
+func (p *Plan) RollingRestarts() (all []*faults.RollingRestart) {
+	for _, ph := range p.Phases {
+		for _, e := range ph.Events {
+			if e.RollingRestart != nil {
+				all = append(all, e.RollingRestart)
+			}
+		}
+	}
 	return all
 }
 
@@ -131,11 +167,12 @@ func (p *Plan) HasFault(action faults.Action) bool {
 	return slices.ContainsFunc(p.Faults(), func(f *faults.Fault) bool { return f.Action == action })
 }
 
-// RemoveFaults removes all faults with this action from the plan.
-func (p *Plan) RemoveFaults(action faults.Action) {
-	p.LeftOut = append(p.LeftOut, string(action))
-	for i := range p.Phases {
-		ph := &p.Phases[i]
-		ph.Events = slices.DeleteFunc(ph.Events, func(e Event) bool { return e.Fault != nil && e.Fault.Action == action })
+// clonePhases returns a copy whose lists of arrivals and events may be changed.
+func clonePhases(phases []Phase) []Phase {
+	all := slices.Clone(phases)
+	for i := range all {
+		all[i].Arrivals = slices.Clone(all[i].Arrivals)
+		all[i].Events = slices.Clone(all[i].Events)
 	}
+	return all
 }

@@ -50,7 +50,7 @@ type Plan struct {
 	FilesSHA256 string   // of the arrivals and bodies in other files; "" if it uses none
 	Set         []string // the settings that changed it, only for printing the plan as JSON; secrets are concealed
 	Variables   []string `json:"-"` // the names that the workload declares or refers to, sorted
-	LeftOut     []string // actions of the faults that RemoveFaults has removed, in order
+	LeftOut     []string // the faults and groups that the Remove methods have removed, in order
 	Seed        uint64
 	Intensity   float64           // as written; the rates below are already multiplied by it
 	Scale       float64           // as written; the times below are already multiplied by it
@@ -72,6 +72,8 @@ type Plan struct {
 	Drill bool `json:",omitempty"`
 	// SkipFaultProbes means that only the load shows the effect of an injected fault, and that no probes add to the load.
 	SkipFaultProbes bool `json:",omitempty"`
+	// SkipUnsupported means that a run leaves out the groups and faults that its target, driver or machine does not support.
+	SkipUnsupported bool `json:",omitempty"`
 	// Search is set only by Searching.
 	Search *Search `json:",omitempty"`
 
@@ -86,6 +88,17 @@ func (p *Plan) WithoutSecrets() *Plan {
 	shown := *p
 	shown.Text = secret.ConcealText(p.Text)
 	shown.Broker = secret.ConcealSettings(p.Broker)
+
+	shown.Phases = clonePhases(p.Phases)
+	for _, phase := range shown.Phases {
+		for i, e := range phase.Events {
+			if e.RollingRestart != nil {
+				restart := *e.RollingRestart
+				restart.Broker = secret.ConcealSettings(restart.Broker)
+				phase.Events[i].RollingRestart = &restart
+			}
+		}
+	}
 	return &shown
 }
 
@@ -99,7 +112,7 @@ type Limits struct {
 	AbortAfter *time.Duration `json:",omitempty"`
 }
 
-// Duration returns how long the phases take at most, without those that are unbounded.
+// Duration returns how long the phases take at most. Of an unbounded phase, it counts the time that is known.
 func (p *Plan) Duration() time.Duration {
 	var total time.Duration
 	for _, phase := range p.Phases {

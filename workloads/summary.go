@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles/faults"
 	"rmqbench/workloads/internal/format"
 )
@@ -136,6 +137,9 @@ func (p *Plan) writePhaseTable(b *i18n.Builder) (messages, bytes, peak float64) 
 }
 
 func (ph Phase) formatDuration() i18n.Message {
+	if ph.Sequential {
+		return i18n.Plain("≥ " + ph.KnownDuration().Round(time.Second).String())
+	}
 	if ph.Unbounded() {
 		return i18n.Sprintf("until sent")
 	}
@@ -164,7 +168,7 @@ func (ph Phase) hasUnknownCount() bool { return ph.Messages == 0 && ph.HasClosed
 // loops is not known.
 func (ph Phase) formatMessageCount(n float64) i18n.Message {
 	switch {
-	case !ph.hasUnknownCount():
+	case !ph.hasUnknownCount() && !ph.Sequential:
 		return i18n.Plain(format.Count(n))
 	case n == 0:
 		return i18n.Sprintf("unknown")
@@ -423,7 +427,9 @@ func (p *Plan) writeEvents(b *i18n.Builder) {
 		for _, e := range ph.Events {
 			found = true
 			when := i18n.Sprintf("at the start of %s", ph.Name)
-			if e.At > 0 {
+			if e.At > 0 && ph.Sequential {
+				when = i18n.Sprintf("in %s, after a wait of %s", ph.Name, e.At)
+			} else if e.At > 0 {
 				when = i18n.Sprintf("%s into %s", e.At, ph.Name)
 			}
 			if e.Drawn {
@@ -456,6 +462,8 @@ func (e Event) describe() i18n.Message {
 		return e.Crash.describe()
 	case e.Fault != nil:
 		return describeFault(e.Fault)
+	case e.RollingRestart != nil:
+		return DescribeRollingRestart(e.RollingRestart)
 	}
 
 	var all []i18n.Message
@@ -506,6 +514,27 @@ func formatRetries(n int) i18n.Message {
 		return i18n.Sprintf("1 retry")
 	}
 	return i18n.Sprintf("%d {retry|retries}", n)
+}
+
+// DescribeRollingRestart names a rolling restart and what it changes. It conceals secrets.
+func DescribeRollingRestart(r *faults.RollingRestart) i18n.Message {
+	var settings []string
+	for _, key := range slices.Sorted(maps.Keys(r.Broker)) {
+		settings = append(settings, key+"="+secret.ConcealValue(key, r.Broker[key]))
+	}
+	changed := strings.Join(settings, ", ")
+
+	switch {
+	case r.Rollback:
+		return i18n.Coded("rolling.rollback", "rolling restart back to the original version and settings")
+	case r.Version != "" && changed != "":
+		return i18n.Coded("rolling.versionAndSettings", "rolling restart to version %s, with %s", r.Version, changed)
+	case r.Version != "":
+		return i18n.Coded("rolling.version", "rolling restart to version %s", r.Version)
+	case changed != "":
+		return i18n.Coded("rolling.settings", "rolling restart with %s", changed)
+	}
+	return i18n.Coded("rolling.plain", "rolling restart without a change")
 }
 
 func describeFault(f *faults.Fault) i18n.Message {

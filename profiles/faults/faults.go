@@ -30,6 +30,9 @@ type Fault struct {
 	// in the syntax of path.Match; empty: the commit log.
 	Files  string `json:"files,omitempty"`
 	Damage Damage `json:"damage,omitempty"`
+
+	// HandOver makes the controllers elect a slave before Restart stops a master. Only a rolling restart sets it.
+	HandOver bool `json:"-"`
 }
 
 // Damage is what Corrupt does to each file.

@@ -80,12 +80,13 @@ type Launcher interface {
 // Loopback is the address on which local nodes listen.
 const Loopback = "127.0.0.1"
 
-// Placement is the port and the paths that are assigned to a local node.
+// Placement is the port, the paths and the permission that are assigned to a local node.
 type Placement struct {
 	Port       int
 	PprofPort  int    // 0: the node has no pprof endpoint
 	Dir        string // data directory and working directory
 	ConfigFile string
+	IsReadOnly bool // a broker is to stay out of the producers' routes
 }
 
 // Address returns the host:port of the node.
@@ -135,6 +136,16 @@ type Inspector interface {
 	// DiskUsage returns how full the disks of a broker are, in percent, and the capacity of the commit log's disk, in bytes.
 	// The capacity is 0 if the broker does not report it. An error means that the usage is not known.
 	DiskUsage(ctx context.Context, address string) (percent, capacity float64, err error)
+}
+
+// Administrator is an Inspector that can also change a running cluster, as a rolling restart needs. Only RocketMQ has one.
+type Administrator interface {
+	// Settings returns the settings that a broker uses.
+	Settings(ctx context.Context, address string) (map[string]string, error)
+	// ApplyPermission gives a running broker the permission that it would have if it started with these Launch.Settings.
+	ApplyPermission(ctx context.Context, address string, settings map[string]string) error
+	// HandOver makes the controllers elect an in-sync slave of a group, and returns when the name servers list it as the master.
+	HandOver(ctx context.Context, cluster, group string) error
 }
 
 // Node is one process of a cluster.

@@ -35,21 +35,21 @@ func isTuning(key, value string) bool {
 		(slices.Contains(wordSettings, key) && wordValue.MatchString(value))
 }
 
-// readBroker reads settings for brokers that the run starts.
-func (d *decoder) readBroker(o *object) {
+// readBrokerSettings reads the key `broker`, which has settings for brokers that the run starts. It returns nil without any.
+func (d *decoder) readBrokerSettings(o *object) (settings map[string]string) {
 	n := o.fields["broker"]
 	if n == nil || n.Kind == nullNode {
-		return
+		return nil
 	}
 
 	if n.Kind != mapNode {
-		d.reportWrongKind(n, "broker", i18n.Plain("`broker`"), i18n.Sprintf("a mapping from settings to values"),
+		d.reportWrongKind(n, o.pathTo("broker"), i18n.Plain("`broker`"), i18n.Sprintf("a mapping from settings to values"),
 			i18n.Sprintf("for example `broker: {flushDiskType: SYNC_FLUSH}`"))
-		return
+		return nil
 	}
 
 	for _, e := range n.Entries {
-		path := "broker." + e.Key
+		path := o.pathTo("broker") + "." + e.Key
 		switch {
 		case !brokerKey.MatchString(e.Key):
 			d.Report(e.At, path, i18n.Sprintf("a setting of a broker cannot be called %s", quote(e.Key)),
@@ -59,29 +59,32 @@ func (d *decoder) readBroker(o *object) {
 		case strings.ContainsAny(e.Value.Text, "\n\r\x00"):
 			d.Report(e.Value.At, path, i18n.Sprintf("the value of %s must be one line", quote(e.Key)), i18n.None)
 		case e.At.Set == 0 && !e.Value.Broken && !isTuning(e.Key, e.Value.Text):
-			hint := i18n.Sprintf("a workload may only tune brokers; if you trust this setting, use `%s broker.%s=…` or a profile",
-				option.Set, e.Key)
+			hint := i18n.Sprintf("a workload may only tune brokers; if you trust this setting, use `%s %s=…` or a profile",
+				option.Set, path)
 			if near := nearest(e.Key, wordSettings); near != "" && near != e.Key {
 				hint = i18n.Sprintf("did you mean `%s`?", near)
 			}
 			d.Report(e.At, path, i18n.Sprintf("a workload cannot set %s to this value", quote(e.Key)), hint)
 		default:
-			d.setBroker(e.Key, e.Value.Text)
+			settings = withSetting(settings, e.Key, e.Value.Text)
 		}
 	}
+	return settings
 }
 
-func (d *decoder) setBroker(key, value string) {
-	if d.plan.Broker == nil {
-		d.plan.Broker = map[string]string{}
+// withSetting adds a setting to a map that may be nil.
+func withSetting(settings map[string]string, key, value string) map[string]string {
+	if settings == nil {
+		settings = map[string]string{}
 	}
-	d.plan.Broker[key] = value
+	settings[key] = value
+	return settings
 }
 
 // enableSQLFilters enables SQL filters in brokers that the run starts: they are off by default.
 func (d *decoder) enableSQLFilters() {
 	const key = "enablePropertyFilter"
 	if _, set := d.plan.Broker[key]; !set && d.plan.Uses(workloads.SQLFilters) {
-		d.setBroker(key, "true")
+		d.plan.Broker = withSetting(d.plan.Broker, key, "true")
 	}
 }

@@ -16,42 +16,51 @@ import (
 
 // readEvents reads the changes at the start of a phase, and the list `events`.
 func (d *decoder) readEvents(o *object, phase *workloads.Phase) {
-	for _, action := range []string{"members", "processing", "fail"} {
-		if e, ok := d.readAction(o, action, phase); ok {
-			phase.Events = append(phase.Events, e)
-		}
-	}
-
-	n := o.value("events")
-	if n == nil {
-		return
-	}
+	d.readInitialChanges(o, phase)
 
 	hint := i18n.Sprintf("for example `events: [{at: 5s, members: {fulfilment: 4}}]`")
-	if n.Kind != listNode {
-		d.reportWrongKind(n, o.pathTo("events"), i18n.Plain("`events`"), i18n.Sprintf("a list"), hint)
-		return
-	}
-	if len(n.Items) > maxEntries {
-		d.Report(n.At, o.pathTo("events"), i18n.Sprintf("more than %d events", maxEntries), i18n.None)
-		return
-	}
-
-	for i, item := range n.Items {
+	for i, item := range d.readEventList(o, "events", hint) {
 		phase.Events = append(phase.Events, d.readEvent(item, fmt.Sprintf("%s.%d", o.pathTo("events"), i), phase)...)
 	}
 
 	slices.SortStableFunc(phase.Events, func(a, b workloads.Event) int { return cmp.Compare(a.At, b.At) })
 }
 
+// readInitialChanges reads the keys of a phase that change consumer groups from its start on.
+func (d *decoder) readInitialChanges(o *object, phase *workloads.Phase) {
+	for _, action := range []string{"members", "processing", "fail"} {
+		if e, ok := d.readAction(o, action, phase); ok {
+			phase.Events = append(phase.Events, e)
+		}
+	}
+}
+
+// readEventList returns the entries of a list of events, or none after an error.
+func (d *decoder) readEventList(o *object, key string, hint i18n.Message) []*node {
+	switch n := o.value(key); {
+	case n == nil:
+	case n.Kind != listNode:
+		d.reportWrongKind(n, o.pathTo(key), i18n.Plain(quote(key)), i18n.Sprintf("a list"), hint)
+	case len(n.Items) > maxEntries:
+		d.Report(n.At, o.pathTo(key), i18n.Sprintf("more than %d events", maxEntries), i18n.None)
+	default:
+		return n.Items
+	}
+	return nil
+}
+
 // readEvent reads one entry of the list, and returns an event for each time that it happens.
 func (d *decoder) readEvent(n *node, path string, phase *workloads.Phase) []workloads.Event {
 	o := d.readObject(n, path, i18n.Sprintf("an event"), "event")
-	actions := without(keysOf("event"), "at", "every", "times")
 	times := d.readEventTimes(o, path, phase)
+	return d.readOccurrences(o, without(keysOf("event"), "at", "every", "times"), times, phase)
+}
+
+// readOccurrences reads which of the actions an event has, and returns the event once for each of its times.
+func (d *decoder) readOccurrences(o *object, actions []string, times []time.Duration, phase *workloads.Phase) []workloads.Event {
 	action := o.exclusiveKey(actions...)
 	if action == "" {
-		o.reportMissing(path, i18n.Sprintf("the event has no action"), format.OneOf(actions))
+		o.reportMissing(o.path, i18n.Sprintf("the event has no action"), format.OneOf(actions))
 		return nil
 	}
 
@@ -65,6 +74,9 @@ func (d *decoder) readEvent(n *node, path string, phase *workloads.Phase) []work
 		all[i] = e
 		all[i].At = times[i]
 		all[i].Drawn = hasRandomTime(o)
+		if e.RollingRestart != nil {
+			all[i].RollingRestart = new(*e.RollingRestart) // its address identifies it; see Plan.RollingRestarts
+		}
 	}
 
 	return all
@@ -92,6 +104,9 @@ func (d *decoder) readAction(o *object, action string, phase *workloads.Phase) (
 		e.Crash = d.readCrash(v, path)
 	case "fault":
 		e.Fault = d.readFault(v, path)
+	case "rollingRestart":
+		e.RollingRestart = d.readRollingRestart(v, path, phase)
+		return e, e.RollingRestart != nil
 	}
 
 	changesGroups := e.Members != nil || e.Processing != nil || e.Fail != nil || e.Crash != nil
@@ -364,9 +379,9 @@ func describeTime(n *node, drawn time.Duration) i18n.Message {
 	return i18n.Sprintf("the sampled time, %s,", drawn)
 }
 
-// hasRandomTime reports whether `at` or `every` is a distribution.
+// hasRandomTime reports whether `at`, `every` or `after` is a distribution.
 func hasRandomTime(o *object) bool {
-	return slices.ContainsFunc([]string{"at", "every"}, func(key string) bool {
+	return slices.ContainsFunc([]string{"at", "every", "after"}, func(key string) bool {
 		n := o.fields[key]
 		return n != nil && n.Kind == mapNode
 	})

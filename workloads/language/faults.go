@@ -1,6 +1,7 @@
 package language
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -52,6 +53,33 @@ func (d *decoder) readFault(n *node, path string) *faults.Fault {
 	d.readSeverity(o, fault)
 	readDamage(o, fault)
 	return fault
+}
+
+// versionForm matches what a rolling restart can deploy.
+var versionForm = regexp.MustCompile(`^(\d+\.\d+\.\d+|` + faults.Refbroker + `|)$`)
+
+func (d *decoder) readRollingRestart(n *node, path string, phase *workloads.Phase) *faults.RollingRestart {
+	o := d.readObject(n, path, i18n.Plain("`rollingRestart`"), "rollingRestart")
+	restart := &faults.RollingRestart{Rollback: o.flag("rollback", false), Broker: d.readBrokerSettings(o)}
+	restart.Version, _ = o.text("version")
+
+	_, changesLevels := restart.Broker["messageDelayLevel"]
+	switch {
+	case phase.Drain:
+		d.Report(n.At, path, i18n.Sprintf("a drain phase has no %s", quote("rollingRestart")), i18n.Sprintf("move it to a phase with load"))
+	case !versionForm.MatchString(restart.Version):
+		o.reject("version", i18n.Sprintf("%s is no version", quote(restart.Version)),
+			i18n.Sprintf("write a version of Apache RocketMQ, such as `5.5.1`, or `refbroker`"))
+	case restart.Rollback && (restart.Version != "" || restart.Broker != nil):
+		o.reject("rollback", i18n.Sprintf("`rollback` returns to the original version and settings, so it takes no others"),
+			i18n.Sprintf("leave one out"))
+	case changesLevels && d.plan.Uses(workloads.DelayLevels):
+		o.reject("broker", i18n.Sprintf("if messageDelayLevel changes, the run cannot know when a delayed message is due"),
+			i18n.Sprintf("set it for the whole run"))
+	default:
+		return restart
+	}
+	return nil
 }
 
 // readFaultTarget reads the name or the role of a node; "" if it is neither.

@@ -64,6 +64,15 @@ func (d *decoder) readPhase(name, path string, n *node) workloads.Phase {
 		d.scale = 1
 	}
 
+	if o.has("sequence") {
+		d.readSequentialPhase(o, &phase)
+		d.deferThresholds(o, name)
+		return phase
+	}
+	if o.has("order") {
+		o.reject("order", i18n.Sprintf("`order` needs `sequence`"), i18n.Sprintf("leave it out"))
+	}
+
 	phase.Duration = d.readPhaseDuration(o, phase.Drain)
 
 	switch {

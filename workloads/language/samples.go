@@ -209,7 +209,7 @@ func (d *decoder) explainNoSamples(t workloads.Threshold) (message, hint i18n.Me
 }
 
 // plannedSamples returns the number of messages that a threshold covers, and the time over which they are sent.
-// known is false if the number depends on a closed loop.
+// known is false if the number depends on a closed loop or on a sequence.
 func (d *decoder) plannedSamples(t workloads.Threshold) (planned float64, length time.Duration, known bool) {
 	known = !d.sendsNothing
 	isOfDrain := slices.ContainsFunc(d.plan.Phases, func(p workloads.Phase) bool { return p.Name == t.Phase && p.Drain })
@@ -229,7 +229,8 @@ func (d *decoder) plannedSamples(t workloads.Threshold) (planned float64, length
 		for _, a := range p.Arrivals {
 			share := d.shareOf(t, a.Producer)
 			planned += a.Planned(p.Duration) * share
-			known = known && (a.Process != workloads.Closed || share == 0)
+			dependsOnTarget := a.Process == workloads.Closed || p.Sequential
+			known = known && (!dependsOnTarget || share == 0)
 		}
 	}
 

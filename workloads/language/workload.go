@@ -86,10 +86,11 @@ func (d *decoder) readWorkload(root *node) {
 	d.plan.Scale = o.quantity("scale", numbers, 1, 1e-6, 1e6)
 	d.plan.Intensity = o.quantity("intensity", numbers, 1, 1e-6, 1e6)
 	d.plan.Drill = o.flag("drill", false)
+	d.plan.SkipUnsupported = o.flag("skipUnsupported", false)
 	d.plan.SkipFaultProbes = !o.flag("faultProbes", true)
 
 	// The order matters: each section may name what those before it have declared.
-	d.readBroker(o)
+	d.plan.Broker = d.readBrokerSettings(o)
 	d.readTopics(o)
 	d.readProducers(o)
 	d.readConsumers(o)

@@ -1,35 +1,85 @@
-# Six kinds of fault are injected at random moments, one about every 25 s, while orders
-# are sent and consumed. Does the cluster keep every message that it acknowledged?
-# For clusters with an elected master:
+# The general test of correctness. Every kind of message and consumer runs at once, while the run restarts,
+# kills and freezes nodes, cuts their network and their power, fills their disks, and crashes consumers.
 #
-#   rmqbench run chaos.yaml --profile go-controller --driver wire
-#   rmqbench run chaos.yaml --profile go-controller --driver wire --set length=43m --set seed=7    a hundred faults, at other moments
-#   rmqbench run chaos.yaml --profile java-controller --driver wire --set scale=4                  more time between faults
+#   rmqbench run chaos.yaml --driver wire
+#   rmqbench run chaos.yaml --driver wire --profile go-controller --set seed=7 --set rounds=5
+#   rmqbench run chaos.yaml --driver wire --profile production.yaml --set java.version=5.5.1
 #
-# What to look at: "lost" has to be 0. "Faults" in the report lists every message
-# that was acknowledged and is in no queue any more. The seed alone decides when
-# faults occur, so the same seed repeats a run that went wrong.
+# The run leaves out what the cluster, the driver or the machine does not support, and says so. Each fault waits
+# until the cluster has recovered from the previous one. The seed decides their order, their times and their nodes.
+#
+# The workload sets no broker setting of its own, and fails only for what your settings promise. A loss that they
+# permit, as ASYNC_FLUSH does in a power cut, is reported as their price.
 name: chaos
-description: "kills, stops, freezes and partitions at random moments: is every acknowledged message still there?"
-vars: {rate: 200/s, length: 151s}
-topics: {orders: {queues: 8}}
+description: "all kinds of message and consumer through all kinds of fault: does the cluster keep its promises?"
+skipUnsupported: true
+faultProbes: false            # failover.yaml measures how long a recovery takes
+vars: {rounds: 1, rate: 10/s}
+
+topics:
+  orders: {queues: 4}
+  logs: {queues: 2}
+  documents: {queues: 2}
+  statuses: {queues: 4}
+  timeouts: {queues: 2}
+  reminders: {queues: 2}
+  payments: {queues: 2}
+  tasks: {queues: 4}
+
 producers:
-  shop: {topic: orders, count: 2, size: 512B}
+  plain:
+    topic: orders
+    size: {distribution: uniform, from: 64B, to: 2KiB}
+    keys: sequential
+    tags: {created: 70%, paid: 29%, refunded: 1%}
+    properties: {amount: {distribution: uniform, from: 1, to: 1000}}
+  batched: {topic: logs, size: 256B, batch: 5, tags: [info, error]}
+  compressed: {topic: documents, size: 8KiB, content: {kind: compressible, ratio: 20%}, compression: zlib}
+  ordered: {topic: statuses, size: 256B, ordered: true, keys: {kind: uniform, count: 40}}
+  delayed: {topic: timeouts, size: 256B, delay: {level: 2}}
+  timed: {topic: reminders, size: 256B, delay: {after: {distribution: uniform, from: 1s, to: 20s}}}
+  transactional:
+    topic: payments
+    size: 256B
+    transaction: {commit: 70%, rollback: 10%, unknown: 20%, check: {commit: 50%, rollback: 50%}}
+  queued: {topic: tasks, size: 256B}
+
 consumers:
-  fulfilment: {members: 2}
+  push: {topic: orders, members: 2, fail: {share: 5%, attempts: 1}}
+  poisoned: {topic: orders, fail: {share: 1%, attempts: always}, maxReconsume: 1}
+  tagFilter: {topic: orders, tags: [refunded]}
+  sqlFilter: {topic: orders, sql: "amount > 500"}
+  broadcast: {topic: orders, broadcast: true, members: 2}
+  backlog: {topic: orders, members: 0}
+  pull: {topic: logs, mode: pull}
+  errors: {topic: logs, tags: [error]}
+  archive: {topic: documents}
+  orderly: {topic: statuses, mode: orderly, members: 2, fail: {share: 1%, attempts: always}, maxReconsume: 1}
+  expiry: {topic: timeouts}
+  calendar: {topic: reminders}
+  accounting: {topic: payments}
+  pop: {topic: tasks, mode: pop, members: 2, invisible: 15s, fail: {share: 5%, attempts: 1}}
+
 phases:
-  warm-up: {duration: 8s, arrivals: "${rate}"}
   faults:
-    duration: ${length}
-    arrivals: ${rate}
-    events:
-      - {at: {distribution: uniform, from: 1s, to: 7s}, every: {distribution: uniform, from: 149s, to: 151s}, fault: {kill: master of broker-a, for: 5s}}
-      - {at: {distribution: uniform, from: 26s, to: 32s}, every: {distribution: uniform, from: 149s, to: 151s}, fault: {partition: master of broker-a, for: 13s}}
-      - {at: {distribution: uniform, from: 51s, to: 57s}, every: {distribution: uniform, from: 149s, to: 151s}, fault: {stop: master of broker-a, for: 5s}}
-      - {at: {distribution: uniform, from: 76s, to: 82s}, every: {distribution: uniform, from: 149s, to: 151s}, fault: {freeze: master of broker-a, for: 13s}}
-      - {at: {distribution: uniform, from: 101s, to: 107s}, every: {distribution: uniform, from: 149s, to: 151s}, fault: {partition: master of broker-a, from: controller leader, way: out, for: 13s}}
-      - {at: {distribution: uniform, from: 126s, to: 132s}, every: {distribution: uniform, from: 149s, to: 151s}, fault: {kill: controller leader, for: 5s}}
-  drain: {duration: 30s}
-thresholds:       # sends are expected to fail around the faults, which the default check allows
-  - lost == 0
-limits: {lateness: 200ms}
+    arrivals: {plain: 40/s, batched: 20/s, compressed: 2/s, ordered: "${rate}", delayed: 50/s, timed: "${rate}", transactional: "${rate}", queued: 20/s}
+    order: random
+    sequence:
+      - {after: 12s, times: "${rounds}", fault: {restart: any master}}
+      - {after: 12s, times: "${rounds}", fault: {kill: any master, for: 2s}}
+      - {after: 12s, times: "${rounds}", fault: {power-cut: all brokers, for: 1s}}
+      - {after: 5s, times: "${rounds}", fault: {freeze: any master, for: 12s}}
+      - {after: 5s, times: "${rounds}", fault: {partition: any master, for: 12s}}
+      - {after: 5s, times: "${rounds}", fault: {slowDisk: any master, by: 200ms, for: 8s}}
+      - {after: 5s, times: "${rounds}", fault: {fullDisk: any master, for: 20s}}
+      - {after: 5s, times: "${rounds}", fault: {kill: any slave, for: 2s}}
+      - {after: 5s, times: "${rounds}", fault: {kill: controller leader, for: 2s}}
+  recovery:
+    duration: 15s
+    members: {backlog: 1}
+    arrivals: {plain: 40/s, batched: 20/s, compressed: 2/s, ordered: "${rate}", delayed: 50/s, timed: "${rate}", transactional: "${rate}", queued: 20/s}
+  drain: {duration: 150s}
+
+thresholds:
+  - duplicated == 0
+limits: {lateness: 5s}

@@ -107,7 +107,7 @@ func (j *Job) checkInput(ctx context.Context) error {
 	}
 	j.Warnings = append(j.Warnings, settingWarnings...)
 
-	// The plan is final now, because compat.Check has removed the faults that this machine does not support.
+	// The plan is final now, because compat.Check has removed what the run leaves out.
 	j.workload = load.Workload(j.Plan, j.recordedSettings())
 	if err := j.Options.Generators.addJob(j.fleetJob(j.Plan)); err != nil {
 		return err

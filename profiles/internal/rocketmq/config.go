@@ -69,6 +69,10 @@ func (a *adapter) nodeConfig(node int, all []target.Placement) map[string]string
 			conf["dLegerSelfId"], conf["dLegerPeers"] = dledgerPeers(node, a.replicasOf(node), all, 1)
 		}
 
+		if at.IsReadOnly {
+			conf[permissionKey] = readOnly
+		}
+
 		addSuperUser(conf, a.spec.Access)
 	}
 

@@ -181,18 +181,21 @@ func (v *inspector) FetchOffsets(ctx context.Context, r *target.Roles) {
 	var all sync.WaitGroup
 	for _, g := range r.Groups {
 		for i := range g.Replicas {
-			all.Go(func() {
-				info, _ := v.clientFor(g.Replicas[i].Address).RuntimeInfo(ctx)
-				offset, err := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
-				if err != nil {
-					offset = -1
-				}
-				g.Replicas[i].Offset = offset
-			})
+			all.Go(func() { g.Replicas[i].Offset = v.fetchOffset(ctx, g.Replicas[i].Address) })
 		}
 	}
 
 	all.Wait()
+}
+
+// fetchOffset returns the end of a broker's commit log, or -1 if the broker does not tell.
+func (v *inspector) fetchOffset(ctx context.Context, address string) int64 {
+	info, _ := v.clientFor(address).RuntimeInfo(ctx)
+	offset, err := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
+	if err != nil {
+		return -1
+	}
+	return offset
 }
 
 func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, capacity float64, err error) {
@@ -253,11 +256,13 @@ func (v *inspector) Pending(ctx context.Context, started []target.Node) i18n.Mes
 	return i18n.None
 }
 
-// countCaughtUp returns how many replicas have the master's whole commit log. Before 5.0 a master does not report
-// its slaves, so a message is sent to an empty log: only a slave that is connected can get it.
+// countCaughtUp returns how many replicas have all that the master's commit log had at the call. Before 5.0 a master does
+// not report its slaves, so a message is sent to an empty log: only a slave that is connected can get it.
 func (v *inspector) countCaughtUp(ctx context.Context, g target.Group) int {
-	v.FetchOffsets(ctx, &target.Roles{Groups: []target.Group{g}})
-	end := g.Replicas[slices.IndexFunc(g.Replicas, func(r target.Replica) bool { return r.Address == g.Master })].Offset
+	end := v.fetchOffset(ctx, g.Master)
+	if end < 0 {
+		return 1
+	}
 	if end == 0 {
 		header := protocol.SendMessageRequestHeader{
 			ProducerGroup: "rmqbench",
@@ -276,7 +281,8 @@ func (v *inspector) countCaughtUp(ctx context.Context, g target.Group) int {
 		}
 	}
 
-	return countFunc(g.Replicas, func(r target.Replica) bool { return r.Offset == end })
+	v.FetchOffsets(ctx, &target.Roles{Groups: []target.Group{g}})
+	return countFunc(g.Replicas, func(r target.Replica) bool { return r.Offset >= end })
 }
 
 func countFunc(all []target.Replica, f func(target.Replica) bool) int {

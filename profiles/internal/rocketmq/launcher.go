@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmqbench/internal/i18n"
+	"rmqbench/profiles/faults"
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
 )
@@ -201,7 +202,7 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 		launch.Argv = append(launch.Argv, "-c", at.ConfigFile)
 	}
 
-	if at.PprofPort != 0 {
+	if at.PprofPort != 0 && l.spec.KindOf(n) == target.Go { // a rolling restart may have changed the kind
 		launch.Argv = append(launch.Argv, "--pprof", strconv.Itoa(at.PprofPort))
 	}
 	return launch
@@ -211,7 +212,7 @@ func (l *launcher) goLaunch(n *target.NodeSpec, dir string) target.Launch {
 	launch := target.Launch{
 		Argv:         append(slices.Clone(l.opt.Command), n.Program()),
 		Env:          []string{"HOME=" + dir, "ROCKETMQ_HOME=" + dir},
-		Version:      "refbroker",
+		Version:      faults.Refbroker,
 		ReadyTimeout: goReadyTimeout,
 		StopTimeout:  goStopTimeout,
 	}

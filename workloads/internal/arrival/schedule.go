@@ -77,7 +77,7 @@ type phaseCurve struct {
 	segments      []segment
 	total         float64 // Λ at the end
 	messages      int64   // the exact number, or 0
-	reserved      int64   // numbers that an open-ended phase uses up, however early it ends; otherwise 0
+	reserved      int64   // numbers that an open-ended or sequential phase uses up, however early it ends; otherwise 0
 	poisson       bool
 	seed          random.Stream
 	trace         []time.Duration     // within the phase
@@ -124,6 +124,9 @@ func NewShardSchedule(plan *workloads.Plan, group, shard, shards int) *Schedule 
 			curve.messages = arrivals.Messages
 			if phase.OpenEnded() && arrivals.Process != workloads.Closed {
 				curve.reserved = phase.Messages
+			}
+			if phase.Sequential && arrivals.Process != workloads.Closed {
+				curve.reserved = int64(boundSends(arrivals.Planned(phase.Duration)/float64(s.batch), arrivals.Process))
 			}
 		}
 
@@ -191,6 +194,15 @@ func (c *phaseCurve) setArrivals(arrivals *workloads.Arrivals) {
 // poissonSigmas bounds a Poisson count: it exceeds its mean by this many standard deviations once in 10³² runs.
 const poissonSigmas = 12
 
+// boundSends returns a number of sends that a process does not reach if it is expected to make a number of them.
+func boundSends(expected float64, process workloads.Process) float64 {
+	bound := math.Ceil(expected) + 1
+	if process == workloads.Poisson {
+		bound += poissonSigmas * (math.Sqrt(expected) + poissonSigmas)
+	}
+	return bound
+}
+
 // FirstClosed returns the number of the first closed-loop send of a producer group. It lies just above all
 // numbers that the schedule can reach, so that neither numbering depends on the speed of the target. It is a
 // multiple of the group's Count, so that producer p still sends the numbers p mod Count.
@@ -211,10 +223,7 @@ func FirstClosed(plan *workloads.Plan, group int) int64 {
 			sends = float64(phase.Messages)
 		}
 
-		bound += math.Ceil(sends) + 1
-		if arrivals.Process == workloads.Poisson {
-			bound += poissonSigmas * (math.Sqrt(sends) + poissonSigmas)
-		}
+		bound += boundSends(sends, arrivals.Process)
 	}
 
 	producers := int64(max(1, plan.Producers[group].Count))
@@ -260,7 +269,7 @@ func (c *phaseCurve) addSegment(from, to workloads.RatePoint) {
 
 // enterPhase makes phase i the current one. carry is the value of Λ at its first constant arrival.
 func (s *Schedule) enterPhase(i int, carry float64) {
-	// The shards may end an open-ended phase at different arrivals, but must continue with the same number and time.
+	// The shards may end such a phase at different arrivals, but must continue with the same number and time.
 	if i > 0 && s.phases[i-1].reserved > 0 {
 		s.nextNumber = s.firstNumber + s.phases[i-1].reserved
 		carry = s.offset

@@ -23,7 +23,7 @@ import (
 )
 
 // Check returns a usage error if the target and the driver cannot run plan. The zero Spec stands for any driver. Check
-// removes the faults that this machine does not support from plan, and returns a warning for everything that the run will
+// removes from plan the faults that this machine does not support and what Plan.SkipUnsupported allows, and returns a warning for everything that the run will
 // not show.
 func Check(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) (warnings []i18n.Message, err error) {
 	if err := cmp.Or(checkApplication(plan, p), checkClientOnly(plan, p)); err != nil {
@@ -35,14 +35,28 @@ func Check(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) (warning
 		return nil, usage.Wrap(err)
 	}
 
-	omitted := omitUnsupportedFaults(plan, p, p.Unsupported)
-	if err := cmp.Or(checkProxies(plan, p), driver.CheckPlan(plan, capabilities, TargetCapabilities(p))); err != nil {
+	deployments, err := p.Deployments(plan.RollingRestarts())
+	if err != nil {
 		return nil, usage.Wrap(err)
 	}
-	if err := cmp.Or(checkGRPCAttributes(plan, p), checkPullBatches(plan, p), flow.CheckRequests(plan)); err != nil {
-		return nil, usage.Wrap(err)
+
+	// The load goes on through each rolling restart, so every version must support it.
+	check := func(plan *workloads.Plan) error {
+		err := checkFeatures(plan, p, capabilities)
+		for _, d := range deployments {
+			err = cmp.Or(err, checkFeatures(plan, d.Profile, capabilities))
+		}
+		return err
 	}
-	if err := cmp.Or(checkPopLimits(plan, p), checkBrokerNames(plan, p.Topology()), checkFaults(plan, p)); err != nil {
+
+	var omitted []i18n.Message
+	if plan.SkipUnsupported {
+		omitted = skipUnsupported(plan, p, check)
+	} else {
+		omitted = omitUnsupportedFaults(plan, p, p.Unsupported)
+	}
+
+	if err := cmp.Or(check(plan), flow.CheckRequests(plan), checkBrokerNames(plan, p.Topology()), checkFaults(plan, p)); err != nil {
 		return nil, usage.Wrap(err)
 	}
 
@@ -58,15 +72,29 @@ func Check(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) (warning
 	), nil
 }
 
+// checkFeatures returns an error if the driver or the nodes of p lack something that plan needs.
+func checkFeatures(plan *workloads.Plan, p *profiles.Profile, ofDriver driver.Capabilities) error {
+	return cmp.Or(
+		checkProxies(plan, p),
+		driver.CheckPlan(plan, ofDriver, TargetCapabilities(p)),
+		checkGRPCAttributes(plan, p),
+		checkPullBatches(plan, p),
+		checkPopLimits(plan, p),
+	)
+}
+
 // CheckDriver is Check for a plan whose target is not known: it checks only what the driver supports with p, and the
 // limits that every RocketMQ has.
 func CheckDriver(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) error {
 	capabilities, err := drivers.Capabilities(spec, p)
-	if err == nil {
-		err = cmp.Or(driver.CheckPlan(plan, capabilities), checkRocketMQLimits(plan), checkPullBatches(plan, p),
-			flow.CheckRequests(plan))
+	if err != nil {
+		return usage.Wrap(err)
 	}
-	return usage.Wrap(err)
+	if plan.SkipUnsupported {
+		capabilities = driver.Capabilities{}
+	}
+	return usage.Wrap(cmp.Or(
+		driver.CheckPlan(plan, capabilities), checkRocketMQLimits(plan), checkPullBatches(plan, p), flow.CheckRequests(plan)))
 }
 
 // checkBrokerNames checks the brokers that plan names, if all brokers are known before the run.

@@ -56,7 +56,7 @@ func omitUnsupportedFaults(
 }
 
 // warnNoFailover warns if plan injects a fault into a master that no replica can replace. Restart and corrupt faults need
-// no failover, and cause no warning.
+// no failover, and cause no warning. Neither does a workload that adapts to its target.
 func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []i18n.Message {
 	ofMaster := func(f *faults.Fault) bool {
 		role, _ := faults.ParseRole(f.Target)
@@ -64,7 +64,7 @@ func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []i18n.Message {
 	}
 	topology := p.Topology()
 	mayFailOver := topology.Elects || !topology.IsKnown
-	if mayFailOver || !slices.ContainsFunc(plan.Faults(), ofMaster) {
+	if mayFailOver || plan.SkipUnsupported || !slices.ContainsFunc(plan.Faults(), ofMaster) {
 		return nil
 	}
 

@@ -220,23 +220,12 @@ func (co *coordinator) awaitSent() {
 			continue
 		}
 		if err := co.generators.Each(func(g *collect.Link) error { return g.AwaitQuota(ctx, i) }); err == nil {
-			co.endPhase(i)
+			drive.EndPhase(co.clock, co.generators, i)
 		}
 	}
 
 	_ = co.generators.Each(func(g *collect.Link) error { return g.AwaitSent(ctx) })
 	co.clock.AwaitLoadEnd()
-}
-
-// endPhase ends a phase now, here and in all generators.
-func (co *coordinator) endPhase(i int) {
-	end := generator.PhaseEnd{Phase: i, At: co.clock.Elapsed() + 1}
-	if co.generators.IsRemote() {
-		end.At += drive.PhaseEndLead
-	}
-
-	co.clock.EndPhase(i, end.At)
-	_ = co.generators.Each(func(g *collect.Link) error { return g.EndPhase(co.clock.Context(), end) }) // see awaitSent
 }
 
 // endLoadOnRequest implements Config.EndLoad. It ends the phases in reverse order, so that no pacer enters a later phase.
@@ -245,7 +234,7 @@ func (co *coordinator) endLoadOnRequest() {
 	case <-co.cfg.EndLoad:
 		for i, p := range slices.Backward(co.clock.Phases) {
 			if !p.Drain {
-				co.endPhase(i)
+				drive.EndPhase(co.clock, co.generators, i)
 			}
 		}
 	case <-co.clock.Stopped():

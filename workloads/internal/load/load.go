@@ -106,6 +106,8 @@ type Target struct {
 	Nodes  func() []profiles.Node // the current nodes, whose PIDs are monitored; may be nil
 	Faults drive.FaultInjector    // nil: fault events fail
 	Exits  <-chan profiles.Exit   // nodes that died; the first exit ends the run as incomplete
+	// Maintenance serves rolling restarts, and tells a sequence when the cluster has recovered from a fault. It may be nil.
+	Maintenance profiles.Maintenance
 	// NodeStates queries the state of the nodes, for the timeline. It may be nil.
 	NodeStates func(context.Context) []results.NodeState
 	// Sampler observes the nodes for the diagnosis. It may be nil.

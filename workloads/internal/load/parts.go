@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"time"
 
 	"rmqbench/workloads/driver"
@@ -135,6 +136,9 @@ func (co *coordinator) newAccounting() *accounting.Aggregator {
 	return a
 }
 
+// defaultRouteInterval is how long RocketMQ's clients use a route that gives them no error (pollNameServerInterval).
+const defaultRouteInterval = 30 * time.Second
+
 // proxyRouteInterval is how long a proxy may use a stale route (topicRouteServiceCacheRefreshSeconds).
 const proxyRouteInterval = 20 * time.Second
 
@@ -157,6 +161,28 @@ func (co *coordinator) describeSetup(subscribers []history.Subscriber) *history.
 // newScheduler returns the scheduler with the runners of its events. clientsClosed is as in RewindRunner.
 func (co *coordinator) newScheduler(clientsClosed <-chan struct{}) *drive.Scheduler {
 	lagPeaks := &observe.LagPeakSampler{Poller: co.lag, Clock: co.clock, Events: co.events}
+	faults := &drive.FaultRunner{
+		Injector:  co.cfg.Faults,
+		Cluster:   co.cfg.Maintenance,
+		Monitor:   co.faultMonitor,
+		Replicas:  co.replicas,
+		Nodes:     co.cfg.Nodes,
+		HasRoutes: co.admin.routes != nil,
+		Plan:      co.plan,
+		Clock:     co.clock,
+		Collector: co.collector,
+		Groups:    co.groups,
+		Events:    co.events,
+		Live:      co.live,
+		FaultLog:  &co.faults,
+	}
+
+	// A driver without a RoutePollInterval follows errors at once, but a read-only broker gives it none.
+	routeInterval := cmp.Or(co.layout.RoutePollInterval, defaultRouteInterval)
+	if co.layout.Proxied {
+		routeInterval += proxyRouteInterval
+	}
+
 	return &drive.Scheduler{
 		Clock:      co.clock,
 		EndLoad:    co.cfg.EndLoad,
@@ -174,20 +200,8 @@ func (co *coordinator) newScheduler(clientsClosed <-chan struct{}) *drive.Schedu
 			TargetAhead:   co.targetClock.Ahead,
 			ClientsClosed: clientsClosed,
 		},
-		Faults: &drive.FaultRunner{
-			Injector:  co.cfg.Faults,
-			Monitor:   co.faultMonitor,
-			Replicas:  co.replicas,
-			Nodes:     co.cfg.Nodes,
-			HasRoutes: co.admin.routes != nil,
-			Plan:      co.plan,
-			Clock:     co.clock,
-			Collector: co.collector,
-			Groups:    co.groups,
-			Events:    co.events,
-			Live:      co.live,
-			FaultLog:  &co.faults,
-		},
+		Faults:   faults,
+		Restarts: drive.NewRollingRestarter(co.cfg.Maintenance, faults, routeInterval),
 	}
 }
 

@@ -40,7 +40,7 @@ func (l *Loader) Check(ctx context.Context, plan *workloads.Plan) (warnings []i1
 		}
 	}
 
-	err = p.CheckSettings(ctx, profiles.CheckOptions{
+	err = checkDeployments(ctx, plan, p, profiles.CheckOptions{
 		Overrides: []profiles.Overrides{
 			{Source: i18n.Sprintf("workload %s", plan.Name), Values: plan.Broker},
 			{Source: l.overridesSource(), Values: l.brokers.Overrides},
@@ -64,6 +64,26 @@ func (l *Loader) Check(ctx context.Context, plan *workloads.Plan) (warnings []i1
 	}
 	limit := cmp.Or(l.brokers.With(plan)["maxMessageSize"], strconv.Itoa(workloads.DefaultMaxMessageSize))
 	return warnings, inforce.CheckMessageSize(plan, i18n.Sprintf("the brokers"), limit)
+}
+
+// checkDeployments checks the settings with which the nodes start, and those that they have after each rolling restart.
+func checkDeployments(ctx context.Context, plan *workloads.Plan, p *profiles.Profile, opt profiles.CheckOptions) error {
+	deployments, err := p.Deployments(plan.RollingRestarts())
+	if err != nil {
+		deployments = nil // package compat refuses the plan
+	}
+
+	err = p.CheckSettings(ctx, opt)
+	for _, d := range deployments {
+		if errors.As(err, new(*profiles.SettingError)) {
+			break
+		}
+
+		changed := opt
+		changed.Overrides = append(slices.Clone(opt.Overrides), profiles.Overrides{Source: i18n.Plain("rollingRestart"), Values: d.Broker})
+		err = cmp.Or(d.Profile.CheckSettings(ctx, changed), err)
+	}
+	return err
 }
 
 // overridesSource says where the overrides of broker settings come from. The settings of a program have no origin.

@@ -21,6 +21,11 @@ type Shared struct {
 
 // acquire returns the running cluster if it matches options, and otherwise has t start a new one.
 func (s *Shared) acquire(ctx, abort context.Context, t *started, options profiles.Options) (profiles.Cluster, error) {
+	if len(options.RollingRestarts) > 0 { // they leave the nodes with other versions and settings
+		s.Close(abort)
+		return t.startNodes(ctx, options)
+	}
+
 	wanted := fmt.Sprint(options.Overrides, options.Faults)
 	if s.running != nil && s.startedWith == wanted && s.allNodesRunning() {
 		return borrowedCluster{s.running}, nil

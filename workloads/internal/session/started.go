@@ -41,6 +41,7 @@ func (t *started) open(ctx, abort context.Context) (cluster profiles.Cluster, er
 	options.ClaimDataDir = t.claimData
 	options.Command = t.cfg.Started.Command
 	options.Pprof = t.cfg.Started.Pprof
+	options.RollingRestarts = t.cfg.Plan.RollingRestarts()
 
 	if shared := t.cfg.Started.Shared; shared != nil {
 		cluster, err = shared.acquire(ctx, abort, t, options)
@@ -128,8 +129,9 @@ func (t *started) settingsOf(running inforce.Cluster) inforce.Target {
 
 func (t *started) loadTarget(cluster profiles.Cluster) load.Target {
 	return load.Target{
-		Faults:     faultInjector{Cluster: cluster},
-		NodeStates: nodeStates(cluster, t.cfg.Record.Nodes, t.cfg.brokerResponds),
+		Faults:      faultInjector{Cluster: cluster},
+		Maintenance: cluster.Maintenance(),
+		NodeStates:  nodeStates(cluster, t.cfg.Record.Nodes, t.cfg.brokerResponds),
 	}
 }
 

@@ -234,7 +234,7 @@ func (a *Aggregator) estimateLength(phase int, now time.Duration) time.Duration 
 
 	spent := max(0, now-a.timeline.From(phase))
 	done := recorder.SumTallies(a.totals().Phase(phase)).Ended()
-	if done == 0 || p.Steered {
+	if done == 0 || !p.OpenEnded() {
 		return max(spent, p.KnownDuration())
 	}
 

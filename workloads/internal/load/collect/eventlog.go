@@ -20,6 +20,7 @@ type EventLog struct {
 
 	running sync.WaitGroup // the events, and what they have left to do in the background
 	done    atomic.Bool    // all events of the plan are over
+	holds   atomic.Int32   // see HoldDrain
 
 	mu     sync.Mutex
 	events []results.Event // in the order of time
@@ -41,6 +42,15 @@ func (l *EventLog) Finish() {
 
 // IsFinished reports whether all events of the plan are over.
 func (l *EventLog) IsFinished() bool { return l.done.Load() }
+
+// HoldDrain keeps the drain's time from running out until release is called. The caller must end by itself.
+func (l *EventLog) HoldDrain() (release func()) {
+	l.holds.Add(1)
+	return func() { l.holds.Add(-1) }
+}
+
+// HoldsDrain reports whether a call of HoldDrain has not been released.
+func (l *EventLog) HoldsDrain() bool { return l.holds.Load() > 0 }
 
 // StartEvent runs do in the background and records its result.
 func (l *EventLog) StartEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
@@ -96,6 +106,17 @@ func (l *EventLog) AddObservedInGroup(ev results.Event) {
 		Action:   ev.What,
 		Subject:  ev.Group,
 		Message:  i18n.Sprintf("group %s: %s", ev.Group, ev.Result),
+	})
+}
+
+// AnnounceStep reports a step of an event, in a sentence that names its own subject.
+func (l *EventLog) AnnounceStep(ev results.Event, text i18n.Message) {
+	l.live.addEvent(results.LiveEvent{
+		AtMillis: l.clock.Elapsed().Milliseconds(),
+		Kind:     results.LiveAction,
+		Action:   ev.What,
+		Subject:  ev.Target,
+		Message:  text,
 	})
 }
 

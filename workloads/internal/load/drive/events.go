@@ -15,7 +15,7 @@ import (
 )
 
 // Scheduler starts the events and the churn of the plan at their times. Each event runs in its own goroutine, so that a
-// slow event does not delay the next.
+// slow event does not delay the next, except in a sequential phase.
 type Scheduler struct {
 	Clock      *clock.Run
 	EndLoad    <-chan struct{} // see load.Config.EndLoad
@@ -26,6 +26,7 @@ type Scheduler struct {
 	SampleLag  LagSampler
 	Rewinds    *RewindRunner
 	Faults     *FaultRunner
+	Restarts   *RollingRestarter
 }
 
 // Run returns when all events and the churn are over.
@@ -38,17 +39,22 @@ func (s *Scheduler) Run(ctx context.Context) {
 		}
 	}
 
-	// Faults are started early, so they have a sequence of their own.
+	// Faults are started early, so they have a schedule of their own.
 	isFault := func(ev *workloads.Event) bool { return ev.Fault != nil }
-	s.Events.Go(func() { s.runSequence(ctx, faultLead, isFault) })
-	s.runSequence(ctx, 0, func(ev *workloads.Event) bool { return !isFault(ev) })
+	s.Events.Go(func() { s.runTimed(ctx, faultLead, isFault) })
+	s.Events.Go(func() { s.runSequences(ctx) })
+	s.runTimed(ctx, 0, func(ev *workloads.Event) bool { return !isFault(ev) })
 
 	s.Events.Finish()
 }
 
-// runSequence starts the selected events, each lead before it is due.
-func (s *Scheduler) runSequence(ctx context.Context, lead time.Duration, isSelected func(*workloads.Event) bool) {
+// runTimed starts the selected events, each lead before it is due.
+func (s *Scheduler) runTimed(ctx context.Context, lead time.Duration, isSelected func(*workloads.Event) bool) {
 	for phase := range s.Clock.Phases {
+		if s.Clock.Phases[phase].Sequential {
+			continue
+		}
+
 		events := s.Clock.Phases[phase].Events
 		if len(events) > 0 && !s.Clock.AwaitLayout(phase) {
 			return
@@ -75,6 +81,63 @@ func (s *Scheduler) runSequence(ctx context.Context, lead time.Duration, isSelec
 	}
 }
 
+// runSequences carries out the sequential phases, and ends each after its last event.
+func (s *Scheduler) runSequences(ctx context.Context) {
+	for phase := range s.Clock.Phases {
+		if !s.Clock.Phases[phase].Sequential {
+			continue
+		}
+		if !s.Clock.AwaitLayout(phase) || !s.Clock.WaitUntil(s.Clock.From(phase)) {
+			return
+		}
+
+		s.runSequence(ctx, phase)
+		EndPhase(s.Clock, s.Generators, phase)
+	}
+}
+
+// runSequence carries out the events of a phase one after another. It leaves out the rest once a node has not recovered,
+// because further faults would only hide why.
+func (s *Scheduler) runSequence(ctx context.Context, phase int) {
+	over := s.Clock.From(phase)
+	for i := range s.Clock.Phases[phase].Events {
+		ev := &s.Clock.Phases[phase].Events[i]
+		at := over + ev.At
+
+		var lead time.Duration
+		if ev.Fault != nil {
+			lead = faultLead
+		}
+		if len(s.Faults.FaultLog.Down()) > 0 || !s.Clock.SleepUntil(at-lead, s.Clock.PhaseEnded(phase)) {
+			return
+		}
+
+		switch {
+		case ev.Fault != nil:
+			_ = s.Faults.runUntilHealthy(ctx, at, ev.Fault, uint64(phase)<<32|uint64(i)) // the event or the FaultLog has the error
+			over = s.Clock.Elapsed()
+		case ev.RollingRestart != nil:
+			s.Restarts.run(ctx, ev.RollingRestart)
+			over = s.Clock.Elapsed()
+		default:
+			s.applyEvent(ctx, at, ev)
+			over = at
+		}
+	}
+}
+
+// EndPhase ends a phase now, in the coordinator and in all generators.
+func EndPhase(clk *clock.Run, generators collect.Fleet, phase int) {
+	end := generator.PhaseEnd{Phase: phase, At: clk.Elapsed() + 1}
+	if generators.IsRemote() {
+		end.At += PhaseEndLead
+	}
+
+	// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
+	clk.EndPhase(phase, end.At)
+	_ = generators.Each(func(g *collect.Link) error { return g.EndPhase(clk.Context(), end) })
+}
+
 func (s *Scheduler) applyEvent(ctx context.Context, at time.Duration, ev *workloads.Event) {
 	switch {
 	case ev.Rewind != nil:
@@ -86,6 +149,8 @@ func (s *Scheduler) applyEvent(ctx context.Context, at time.Duration, ev *worklo
 		s.startCrash(ctx, at, ev.Crash)
 	case ev.Fault != nil:
 		s.Faults.startFault(ctx, at, ev.Fault)
+	case ev.RollingRestart != nil:
+		s.Events.Go(func() { s.Restarts.run(ctx, ev.RollingRestart) })
 	}
 
 	// The generators change their handlers by themselves.

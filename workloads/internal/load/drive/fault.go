@@ -82,13 +82,15 @@ const (
 )
 
 var (
-	errTooLate  = i18n.CodedErrorf("fault.tooLate", "the run ended before the fault was injected")
-	errLeftDown = i18n.CodedErrorf("fault.leftDown", "the fault lasted until the end of the run")
+	errForeignTarget = i18n.CodedErrorf("fault.foreignTarget", "the run did not start this cluster, so no fault was injected")
+	errTooLate       = i18n.CodedErrorf("fault.tooLate", "the run ended before the fault was injected")
+	errLeftDown      = i18n.CodedErrorf("fault.leftDown", "the fault lasted until the end of the run")
 )
 
 // FaultRunner injects the faults of the plan, and watches the recovery from each.
 type FaultRunner struct {
-	Injector  FaultInjector // nil: each fault fails
+	Injector  FaultInjector        // nil: each fault fails
+	Cluster   profiles.Maintenance // nil: the health of the cluster is not known
 	Monitor   *failover.Monitor
 	Replicas  *ReplicaWaiter
 	Nodes     collect.NodeList
@@ -104,30 +106,65 @@ type FaultRunner struct {
 
 // startFault chooses a node and injects the fault in the background. It is called faultLead before the fault is due.
 func (r *FaultRunner) startFault(ctx context.Context, at time.Duration, f *faults.Fault) {
+	draw := uint64(r.Clock.Elapsed() / faultLead)
+	r.Events.Go(func() { _, _ = r.runEvent(ctx, at, f, draw) }) // the event has the error
+}
+
+// runUntilHealthy is runEvent, followed by the wait for a healthy cluster. The error is a stoppedError if a node has not recovered.
+func (r *FaultRunner) runUntilHealthy(ctx context.Context, at time.Duration, f *faults.Fault, draw uint64) error {
+	node, err := r.runEvent(ctx, at, f, draw)
+	switch {
+	case err != nil:
+		return err
+	case slices.Contains(r.FaultLog.Down(), node):
+		return stoppedError{node}
+	}
+	return r.awaitHealthy(ctx, node)
+}
+
+// awaitHealthy waits until the cluster has recovered from a fault of a node. If it does not, that is a finding about the
+// target, and the error is a stoppedError.
+func (r *FaultRunner) awaitHealthy(ctx context.Context, node string) error {
+	if r.Cluster == nil {
+		return nil
+	}
+
+	err := r.Cluster.AwaitHealthy(ctx)
+	if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
+		r.FaultLog.addDown(node, i18n.Coded("fault.unhealthy", "the cluster did not recover from the fault of %s: %v", i18n.Term(node), err))
+		return stoppedError{node}
+	}
+	return err
+}
+
+// runEvent injects a fault at a time of the run, and records it as an event. It returns when the fault is over, with the name
+// of its node. If several nodes have the fault's role, draw and the plan's seed choose one.
+func (r *FaultRunner) runEvent(ctx context.Context, at time.Duration, f *faults.Fault, draw uint64) (node string, err error) {
 	ev := results.Event{What: string(f.Action), Target: f.Target}
-	r.Events.StartEvent(at, ev, func() (i18n.Message, error) { return r.runFault(ctx, at, f, ev) })
+	r.Events.RunEvent(at, ev, func() (result i18n.Message, _ error) {
+		var target failover.Target
+		if target, err = r.awaitTarget(ctx, f, draw); err == nil {
+			node = target.Name
+			result, err = r.runFault(ctx, at, f, target, ev)
+		}
+		return result, err
+	})
+	return node, err
 }
 
 // runFault returns when the fault is over, with the result of its event.
-func (r *FaultRunner) runFault(ctx context.Context, at time.Duration, f *faults.Fault, ev results.Event) (i18n.Message, error) {
-	if r.Injector == nil {
-		return i18n.Message{}, i18n.CodedErrorf("fault.foreignTarget",
-			"the run did not start this cluster, so no fault was injected")
-	}
-
-	target, err := r.awaitTarget(ctx, f)
-	if err != nil {
-		return i18n.Message{}, err
-	}
+func (r *FaultRunner) runFault(
+	ctx context.Context, at time.Duration, f *faults.Fault, target failover.Target, ev results.Event,
+) (i18n.Message, error) {
 	remark := r.Replicas.awaitInSyncSlave(ctx, &target)
 
 	// Even a fault that these waits have delayed is watched for a while before it is injected.
-	err = r.injectFault(ctx, f, target, max(at, r.Clock.Elapsed()+faultLead/2))
+	err := r.injectFault(ctx, f, target, max(at, r.Clock.Elapsed()+faultLead/2))
 	if errors.Is(err, errLeftDown) {
 		return i18n.MessageOf(err), nil
 	}
 
-	// A node that does not start on its damaged data is a finding about the target. The run continues without the node.
+	// A node that does not start again is a finding about the target. The run continues without the node.
 	if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
 		finding := i18n.Coded("fault.recoveryFailed", "a node did not recover from %v", err)
 		r.Events.AnnounceEvent(ev, i18n.Coded("live.staysDown", "a node did not start again"))
@@ -142,21 +179,25 @@ func (r *FaultRunner) runFault(ctx context.Context, at time.Duration, f *faults.
 }
 
 // awaitTarget repeats chooseTarget for a fault of a role, because there may be no master at the moment.
-func (r *FaultRunner) awaitTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
-	target, err := r.chooseTarget(ctx, f)
+func (r *FaultRunner) awaitTarget(ctx context.Context, f *faults.Fault, draw uint64) (failover.Target, error) {
+	if r.Injector == nil {
+		return failover.Target{}, errForeignTarget
+	}
+
+	target, err := r.chooseTarget(ctx, f, draw)
 	if !f.ByRole() {
 		return target, err
 	}
 
 	deadline := r.Clock.Elapsed() + failoverReadyTimeout
 	for err != nil && r.Clock.Elapsed() < deadline && r.Clock.WaitUntil(r.Clock.Elapsed()+faultPollInterval) {
-		target, err = r.chooseTarget(ctx, f)
+		target, err = r.chooseTarget(ctx, f, draw)
 	}
 	return target, err
 }
 
-// chooseTarget chooses the node for a fault. If several nodes have the requested role, the plan's seed decides.
-func (r *FaultRunner) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
+// chooseTarget chooses the node for a fault.
+func (r *FaultRunner) chooseTarget(ctx context.Context, f *faults.Fault, draw uint64) (failover.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, collect.QueryTimeout)
 	defer cancel()
 
@@ -165,7 +206,7 @@ func (r *FaultRunner) chooseTarget(ctx context.Context, f *faults.Fault) (failov
 		return failover.Target{}, i18n.CodedErrorf("fault.noTarget", "looking for %s: %w", i18n.Term(f.Target), err)
 	}
 
-	rng := rand.New(rand.NewPCG(r.Plan.Seed, uint64(r.Clock.Elapsed()/faultLead)))
+	rng := rand.New(rand.NewPCG(r.Plan.Seed, draw))
 	return failover.ChooseTarget(f.Target, r.Nodes(), roles, rng)
 }
 
@@ -427,8 +468,12 @@ func (l *FaultLog) AddNote(finding i18n.Message) {
 // Notes returns the findings about the target.
 func (l *FaultLog) Notes() []i18n.Message { return l.notes }
 
-// Down returns history.EndState.Down, as far as faults have caused it.
-func (l *FaultLog) Down() []string { return slices.Clone(l.down) }
+// Down returns history.EndState.Down, as far as faults have caused it. It may be called at any time.
+func (l *FaultLog) Down() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.down)
+}
 
 // LeftDown returns history.EndState.LeftDown.
 func (l *FaultLog) LeftDown() []string { return l.leftDown }

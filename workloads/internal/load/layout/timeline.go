@@ -22,7 +22,8 @@ const (
 //
 // Phases follow each other without a break. An open-ended phase (workloads.Phase.OpenEnded) ends when its last message
 // has a result, and all later phases then begin earlier. Until then, the phase is assumed to last its maximum
-// duration, so a time in the past never moves to another phase. The same holds for a steered phase, which a search ends.
+// duration, so a time in the past never moves to another phase. The same holds for a steered phase, which a search ends, and
+// for a sequential one.
 type Timeline struct {
 	Phases []workloads.Phase
 

@@ -173,7 +173,7 @@ func (d *Drain) timeout() time.Duration {
 }
 
 func (d *Drain) addWaitTime(now time.Duration) {
-	if d.lastCheck > 0 {
+	if d.lastCheck > 0 && !d.events.HoldsDrain() {
 		d.waited += min(now-d.lastCheck, maxDrainStep)
 	}
 	d.lastCheck = now

@@ -1,0 +1,60 @@
+package compat
+
+import (
+	"slices"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
+	"rmqbench/workloads"
+)
+
+// skipUnsupported implements workloads.Plan.SkipUnsupported, and returns a warning for each part that it removes. check
+// returns why a run cannot have a plan's groups. It is asked about each group alone, so a group is left out for exactly the
+// reasons for which another workload would be refused.
+//
+// The last producer group and the last fault are never removed. The run would be pointless without them, so it is refused.
+func skipUnsupported(plan *workloads.Plan, p *profiles.Profile, check func(*workloads.Plan) error) (warnings []i18n.Message) {
+	for _, g := range slices.Clone(plan.Producers) {
+		err := check(partOf(plan, g.Topic, []workloads.Producer{g}, nil))
+		if err != nil && len(plan.Producers) > 1 {
+			plan.RemoveProducer(g.Name)
+			warnings = append(warnings, i18n.Coded("skip.producer", "producer group %s was left out: %v", g.Name, err))
+		}
+	}
+
+	for _, g := range slices.Clone(plan.Consumers) {
+		senders := slices.DeleteFunc(slices.Clone(plan.Producers), func(s workloads.Producer) bool { return s.Topic != g.Topic })
+		if err := check(partOf(plan, g.Topic, senders, []workloads.Consumer{g})); err != nil {
+			plan.RemoveConsumer(g.Name)
+			warnings = append(warnings, i18n.Coded("skip.consumer", "consumer group %s was left out: %v", g.Name, err))
+		}
+	}
+
+	return append(warnings, skipUnsupportedFaults(plan, p)...)
+}
+
+// partOf returns a plan that has only some groups of one topic, and no phases.
+func partOf(plan *workloads.Plan, topic string, producers []workloads.Producer, consumers []workloads.Consumer) *workloads.Plan {
+	return &workloads.Plan{
+		Broker:    plan.Broker,
+		Topics:    slices.DeleteFunc(slices.Clone(plan.Topics), func(t workloads.Topic) bool { return t.Name != topic }),
+		Producers: producers,
+		Consumers: consumers,
+	}
+}
+
+func skipUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile) (warnings []i18n.Message) {
+	planned := plan.Faults()
+	if !slices.ContainsFunc(planned, func(f *faults.Fault) bool { return p.CheckFault(*f) == nil }) {
+		return nil
+	}
+
+	for _, f := range planned {
+		if err := p.CheckFault(*f); err != nil && !slices.Contains(plan.LeftOut, f.String()) {
+			plan.RemoveFault(f)
+			warnings = append(warnings, i18n.Coded("skip.fault", "a fault was left out: %v", err))
+		}
+	}
+	return warnings
+}
