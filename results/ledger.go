@@ -157,6 +157,9 @@ const (
 	KindNotReplayed = "notReplayed" // after the offset of a rewind, and not delivered again
 )
 
+// MetricOutOfOrderInQueue is the part of KindOutOfOrder that RocketMQ promises to prevent: both messages were in one queue.
+const MetricOutOfOrderInQueue = "outOfOrderInQueue"
+
 // add adds the counts of another run, for the whole run and for each consumer group.
 func (l *Ledger) add(o *Ledger) {
 	addCountFields(l, o)
@@ -332,6 +335,10 @@ type GroupLedger struct {
 // Value returns a count by its name in JSON, for one group or for all messages (""). ok is
 // false if there is no such count, or if it is a Count without a number. A 0 need not be a result; see Run.Count.
 func (l *Ledger) Value(group, metric string) (n int64, ok bool) {
+	if metric == MetricOutOfOrderInQueue {
+		n, ok = l.Value(group, KindOutOfOrder)
+		return n - l.OutOfOrderAcrossQueues(group), ok
+	}
 	if slices.Contains(ResultCounts, metric) {
 		matches := l.MatchesOf(group)
 		return matches.count(metric), matches.IsMeasured()
@@ -503,7 +510,7 @@ func (r *Run) hasMessagesToCheck(group, metric string) bool {
 	case KindNotReplayed:
 		replayed, _ := l.Value(group, "replayed")
 		return replayed+l.Undecided(group, metric) > 0
-	case KindOutOfOrder:
+	case KindOutOfOrder, MetricOutOfOrderInQueue:
 		return slices.ContainsFunc(groups, func(g GroupLedger) bool { return !g.Unordered && g.Received > 0 })
 	case KindEarly:
 		return r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > 0 }) && !r.CannotTellEarly()
@@ -523,7 +530,7 @@ func (l *Ledger) Undecided(group, metric string) (n int64) {
 		n = l.Unaccounted(group)
 	case KindNotReplayed:
 		n, _ = l.Value(group, "notReached")
-	case KindOutOfOrder:
+	case KindOutOfOrder, MetricOutOfOrderInQueue:
 		for _, g := range l.groupsNamed(group) {
 			n += g.OrderUnknown
 		}

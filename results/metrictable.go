@@ -23,6 +23,7 @@ var MetricTable = []MetricDef{
 	{"lost", "", Lower, "Messages lost", Gated | ByGroup, ofLedger},
 	{"duplicated", "", Lower, "Messages duplicated", Gated | ByGroup, ofLedger},
 	{"outOfOrder", "", Lower, "Messages out of order", Gated | ByGroup, ofLedger},
+	{MetricOutOfOrderInQueue, "", Lower, "Messages out of order within a queue", OnRequest | ByGroup | AtEnd, ofLedger},
 	{"corrupt", "", Lower, "Messages corrupt", Gated | NeedsConsumers, ofLedger},
 	{KindMisrouted, "", Lower, "Messages misrouted", NeedsConsumers, ofLedger},
 	{"failed", "", Lower, "Sends failed", Gated, ofLedger},

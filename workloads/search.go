@@ -114,7 +114,9 @@ func (t Threshold) holdsAtAnyRate() bool {
 		return false
 	}
 
-	followsFromRetries := slices.Contains([]string{results.KindDuplicated, results.KindOutOfOrder, results.KindGap}, t.Metric)
+	followsFromRetries := slices.Contains([]string{
+		results.KindDuplicated, results.KindOutOfOrder, results.MetricOutOfOrderInQueue, results.KindGap,
+	}, t.Metric)
 	isOfWholeRun := t.Phase == "" && t.Metric != results.KindNotReplayed
 	return t.Default || t.ReplacesDefault || (isOfWholeRun && !followsFromRetries)
 }

@@ -161,7 +161,7 @@ func (p *Producer) CanViolate(metric string) bool {
 		return p.Transaction.Enabled()
 	case results.KindEarly:
 		return p.Delay.Enabled()
-	case results.KindOutOfOrder:
+	case results.KindOutOfOrder, results.MetricOutOfOrderInQueue:
 		return p.Ordered
 	}
 

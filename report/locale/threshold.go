@@ -157,7 +157,7 @@ func DescribeCount(l Language, metric, n string) string {
 		return l.Sprintf("%s acknowledged {message was|messages were} lost.", n)
 	case results.KindDuplicated:
 		return l.Sprintf("Consumers received %s {duplicate|duplicates}.", n)
-	case results.KindOutOfOrder:
+	case results.KindOutOfOrder, results.MetricOutOfOrderInQueue:
 		return l.Sprintf("%s {message|messages} arrived after a later one with the same key.", n)
 	case results.KindCorrupt:
 		return l.Sprintf("%s {message|messages} arrived with other content than was sent.", n)

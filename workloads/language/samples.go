@@ -62,7 +62,8 @@ func explainMissing(p *workloads.Plan, t workloads.Threshold) (message, hint i18
 	case needsReaders && len(p.Consumers) == 0:
 		return i18n.Sprintf("%s needs a consumer group, and there is none", quote(t.Text)),
 			i18n.Sprintf("add `consumers`, or leave out the threshold")
-	case concerns("outOfOrder") && !slices.ContainsFunc(p.Producers, func(g workloads.Producer) bool { return g.Ordered }):
+	case concerns(results.KindOutOfOrder, results.MetricOutOfOrderInQueue) &&
+		!slices.ContainsFunc(p.Producers, func(g workloads.Producer) bool { return g.Ordered }):
 		return i18n.Sprintf("`outOfOrder` needs ordered messages, and no producer group sends any"),
 			i18n.Sprintf("write `ordered: true` and `keys: uniform` in a producer group, or leave out the threshold")
 	case concerns("delivery", "early") && !p.Uses(workloads.DelayLevels, workloads.Timers):

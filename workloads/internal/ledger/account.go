@@ -128,6 +128,7 @@ type subscription struct {
 	furtherRetries map[int64]int // how often the handler failed again before the first retry arrived
 	revived        SequenceSet   // the repeats that the event which ends at revivedUntil has explained
 	revivedUntil   int64
+	released       releaseState
 }
 
 func newSubscription(account *account, subscriber *subscriber) subscription {

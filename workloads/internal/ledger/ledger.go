@@ -131,6 +131,8 @@ type Ledger struct {
 	finalViolations []results.Violation // of the last Finish
 
 	now int64 // Unix nanoseconds of the last tick or event
+
+	releasesRotatedAt time.Time // see rotateReleases
 }
 
 // New returns an empty ledger.

@@ -65,6 +65,10 @@ func (w *worker) recordDelivery(subscription *subscription, queue *queueState, r
 		isDuplicate = !w.explainRepeat(subscription, queue, receipt, offsetSeenBefore)
 	}
 
+	if !isDuplicate && !offsetSeenBefore && subscription.wasHeldBack(receipt) {
+		subscription.released.record(seq)
+	}
+
 	if queue != nil && queue.needsFetchCheck(receipt) {
 		w.checkFetch(queue, receipt, offsetSeenBefore && isDuplicate)
 	}
@@ -180,6 +184,11 @@ func (l *Ledger) explainRepeat(subscription *subscription, queue *queueState, re
 	// The window of an event cannot explain a message without an offset, or one that a POP group gets again as a retry.
 	mayBeRevived := !receipt.location.hasOffset() || (receipt.isRetry() && subscription.subscriber.isPOP())
 	if mayBeRevived && queue != nil && subscription.takeRevival(seq, l.now) {
+		queue.redelivered++
+		return true
+	}
+
+	if isFromNewOffset && subscription.wasHeldBack(receipt) && subscription.released.mayRepeat.Has(seq) {
 		queue.redelivered++
 		return true
 	}

@@ -24,6 +24,7 @@ import (
 //     topic. Each event allows one such delivery per message. If messages have no offsets, each event allows one repeat of
 //     any message within requeueWindow; a second copy that arrives in that time cannot be distinguished from a redelivery.
 //     A crash of a member is such an event. A message whose handler it has interrupted is missing until it comes again.
+//     A broker that has crashed may also release a held-back message again; see release.go.
 //   - Copied: the message comes from another offset, and the client had sent the message again (RecordResend).
 //   - Duplicated: none of the above. Any other message that was stored at two offsets is a duplicate.
 
@@ -123,6 +124,7 @@ func (l *Ledger) Tick(now time.Time) {
 	// Time counts only as far as all generators have reported, or a late journal would find its windows closed.
 	recordedUntil := min(now.UnixNano(), l.watermark)
 	l.now = max(l.now, recordedUntil)
+	l.rotateReleases(now)
 
 	for group := range l.byGroup {
 		l.forEachQueue(group, func(_ *subscriber, queue *queueState) {

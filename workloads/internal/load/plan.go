@@ -33,7 +33,8 @@ func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric)
 	}
 
 	return slices.DeleteFunc(all, func(m results.Metric) bool {
-		return m.Name == results.KindOutOfOrder && !layout.ChecksOrder(plan)
+		isOfOrder := m.Name == results.KindOutOfOrder || m.Name == results.MetricOutOfOrderInQueue
+		return isOfOrder && !layout.ChecksOrder(plan)
 	})
 }
 

@@ -35,7 +35,23 @@ func (e *knownEvent) overlaps(fromMillis, toMillis int64) bool {
 
 // listEvents returns the known events, those first that say the most.
 func listEvents(run *results.Run) []knownEvent {
-	return slices.Concat(listFaults(run), listObserved(run), listDrillOutages(run))
+	return slices.Concat(listFaults(run), listRollingRestarts(run), listObserved(run), listDrillOutages(run))
+}
+
+// listRollingRestarts returns each whole procedure, because it also moves the load between the restarts of its nodes.
+func listRollingRestarts(run *results.Run) (all []knownEvent) {
+	for _, e := range run.Events {
+		if e.What == results.RollingRestart {
+			all = append(all, knownEvent{
+				node:        e.Target,
+				fromMillis:  e.AtMillis,
+				toMillis:    e.AtMillis + e.TookMillis,
+				description: e.Result,
+				isPlanned:   true,
+			})
+		}
+	}
+	return all
 }
 
 func listFaults(run *results.Run) (all []knownEvent) {

@@ -226,7 +226,7 @@ func (c *Case) explainUndecided(metric string, found i18n.Message, undecided int
 		actual = i18n.Coded("actual.rollbacksPending", "%s, but the run ended before the last transaction check was due", found)
 		return actual, i18n.Coded("advice.transactionCheck",
 			"let the drain phase last longer than transactionTimeOut and transactionCheckInterval together")
-	case results.KindOutOfOrder:
+	case results.KindOutOfOrder, results.MetricOutOfOrderInQueue:
 		actual = i18n.Coded("actual.orderUnknown", "%s, but the order of %s is not known", found, i18n.Count(undecided))
 		return actual, i18n.Coded("advice.fewerKeys", "use fewer keys or more producers, so that the run can remember every key")
 	}

@@ -231,6 +231,7 @@ func (r *FaultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 	// Consumers may receive again what they had not committed, so the ledger is told to expect redeliveries before and after
 	// the fault.
 	r.expectRedelivery(1)
+	r.expectReleaseAgain(f, target)
 	if r.Plan.SkipFaultProbes { // nothing else shows a failover that is too short to stall the clients
 		r.expectRedelivery(maxFailoverRebalances)
 	}
@@ -274,6 +275,7 @@ func (r *FaultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 		endFault()
 	}
 	r.expectRedelivery(1)
+	r.expectReleaseAgain(f, target)
 
 	r.Events.Go(func() {
 		r.awaitRecovery(watch)
@@ -346,6 +348,15 @@ func (r *FaultRunner) expectRedelivery(limit int) {
 			a.ExpectRedelivery(g.Index, min(max(1, g.Size()), limit))
 		}
 	})
+}
+
+// expectReleaseAgain tells the ledger if a fault may cost a broker its latest progress. A broker that shuts down cleanly saves
+// all of it, unless a replica takes over meanwhile.
+func (r *FaultRunner) expectReleaseAgain(f *faults.Fault, target failover.Target) {
+	isClean := f.Action == faults.Stop || f.Action == faults.Restart
+	if !isClean || len(target.Replicas) > 1 {
+		r.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Ledger.ExpectReleaseAgain() })
+	}
 }
 
 // expectRedeliveryOnFailover tells the ledger to expect redeliveries whenever consumers find a new master, or find the

@@ -1,7 +1,6 @@
 package drive
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -307,7 +306,7 @@ func (p *procedure) recordVersion(before profiles.Node, notBefore time.Duration)
 		return
 	}
 
-	version := cmp.Or(map[profiles.Kind]string{profiles.Go: faults.Refbroker}[after.Kind], after.Version)
+	version := after.Version
 	now := p.clock.Elapsed()
 	p.faults.Collector.RecordEvent(history.Event{
 		Kind:      history.NewVersion,

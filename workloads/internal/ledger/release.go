@@ -1,0 +1,62 @@
+package ledger
+
+import "time"
+
+// A broker holds some messages back, and later releases them by storing them in their topic: delayed messages, transactions
+// and retries. It saves how far it has come only every few seconds, and its slaves copy that progress just as seldom. After
+// a crash or a failover it therefore releases the last of them again, at new offsets.
+//
+// Such a second copy is a redelivery if the message was sent before the crash, and the subscriber had not received it
+// commitDelay before. Any other copy is a duplicate: an old message after a crash, or any message after a clean restart.
+
+// releaseState is what a subscription knows of its held-back messages.
+type releaseState struct {
+	young, old  SequenceSet // delivered since the last rotation, and in the commitDelay before it
+	mayRepeat   SequenceSet
+	sentAtCrash int64 // account.nextSequence at the last crash
+}
+
+// ExpectReleaseAgain records that a broker may lose its latest progress through the messages that it holds back. Call it at
+// the start and at the end of a crash or a failover.
+func (l *Ledger) ExpectReleaseAgain() {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	for _, account := range l.accounts {
+		for i := range account.subscriptions {
+			released := &account.subscriptions[i].released
+			released.mayRepeat.Union(&released.young)
+			released.mayRepeat.Union(&released.old)
+			released.sentAtCrash = account.nextSequence
+		}
+	}
+}
+
+// rotateReleases forgets the deliveries that are more than commitDelay old, at most once in that time.
+func (l *Ledger) rotateReleases(now time.Time) {
+	if now.Sub(l.releasesRotatedAt) < commitDelay {
+		return
+	}
+
+	l.releasesRotatedAt = now
+	for _, account := range l.accounts {
+		for i := range account.subscriptions {
+			released := &account.subscriptions[i].released
+			released.old = released.young
+			released.young = SequenceSet{}
+		}
+	}
+}
+
+// wasHeldBack reports whether a broker has released the message of a delivery.
+func (s *subscription) wasHeldBack(receipt *receipt) bool {
+	return receipt.flags.has(flagDelayed|flagRetryTopic) || s.account.transactional
+}
+
+// record notes a delivery of a held-back message that was no duplicate.
+func (r *releaseState) record(seq int64) {
+	r.young.Add(seq)
+	if seq < r.sentAtCrash {
+		r.mayRepeat.Add(seq)
+	}
+}
