@@ -15,10 +15,12 @@ import (
 
 // RecoveryError means that a fault went as planned, and that nodes did not start again on their data, or did not rejoin
 // the cluster. That is a finding about the nodes, and not a failure to inject the fault.
-type RecoveryError struct{ error }
+type RecoveryError struct {
+	Err error // the errors of the nodes, which quote the causes from their logs
+}
 
-// Unwrap returns the errors of the nodes, which quote the causes from their logs.
-func (effect RecoveryError) Unwrap() error { return effect.error }
+func (e RecoveryError) Error() string { return e.Err.Error() }
+func (e RecoveryError) Unwrap() error { return e.Err }
 
 // cutPower ends the processes of the fault's nodes at once, discards what they have not synced, and starts them again
 // when the fault ends.

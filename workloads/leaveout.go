@@ -85,6 +85,14 @@ func (p *Plan) RemoveConsumer(name string) {
 	}
 }
 
+// RemoveGroupEvent removes every occurrence of an event that has a Group.
+func (p *Plan) RemoveGroupEvent(event Event) {
+	p.LeftOut = append(p.LeftOut, event.describe().Text)
+	p.removeEvents(func(e Event) bool {
+		return e.Group() != "" && e.Rewind == event.Rewind && e.Pause == event.Pause && e.Crash == event.Crash
+	})
+}
+
 // Group returns the consumer group of an event that acts on exactly one, or "".
 func (e Event) Group() string {
 	switch {

@@ -125,7 +125,7 @@ func TestCommands(t *testing.T) {
 		{[]string{"validate", "smoke.yaml"}, 0, "fulfilment", ""},
 		{[]string{"validate", "pop.yaml"}, 0,
 			"consumer group `workers` needs pop consumers, which the driver client-go does not offer", ""},
-		{[]string{"validate", "chaos.yaml"}, 0, "go-single has 0 controllers", ""},
+		{[]string{"validate", "chaos.yaml"}, 0, "a fault was left out: kill controller leader: go-single has 0 controllers", ""},
 		{[]string{"validate", "failover.yaml"}, 0, "no replica takes over from a master on go-single", ""},
 		{[]string{"validate", "smoke.yaml", "--json"}, 0, `{"valid":true,"plan":{`, ""},
 		{[]string{"validate", "smoke.yaml", "--set", "seed=x", "--json"}, 2, `"errors":[{`, ""},

@@ -48,7 +48,7 @@ func TestSoakChaos(t *testing.T) {
 	}
 
 	c := rmqbench(t, "run", "chaos", "--profile", p.Name, "--driver", "wire", "--out", "one", "--quiet",
-		"--set", "length=10m", "--set", "limits.lateness=1m", "--set", "limits.drops=100%")
+		"--set", "rounds=3", "--set", "broker.flushDiskType=SYNC_FLUSH", "--set", "limits.lateness=1m", "--set", "limits.drops=100%")
 	c.start(t)
 	if err := c.Wait(); err != nil {
 		t.Error(err, c.stderr)

@@ -18,13 +18,16 @@ var libraryOverrides = map[string][]string{
 	"orderstream":        {"--set", "intensity=0.5"},
 	"backlog":            {"--set", "pile=2000/s"},
 	"steady":             {"--set", "intensity=0.1"},
+	"upgrade": {
+		"--set", "broker.messageDelayLevel=1s 1s 1s 1s 5s", "--set", "broker.transactionCheckInterval=3000",
+		"--set", "producers.timed.delay.after=5s", "--set", "consumers.pop.invisible=5s", "--set", "intensity=0.5",
+	},
 	// Fault durations are not scaled. Many members would pass queues on while they rejoin, and so get messages twice.
 	"failover": {"--set", "scale=0.4", "--set", "length=126s", "--set", "clients=2"},
 }
 
 // unsupportedWorkloads need features that the default target lacks. The values are the expected errors.
 var unsupportedWorkloads = map[string]string{
-	"chaos":   "go-single has 0 controllers",
 	"catchup": "go-single has no slave of broker-a",
 }
 
@@ -43,7 +46,7 @@ func TestLibrary(t *testing.T) {
 		all[name] = name
 	}
 
-	delete(all, "power-cut")                       // it needs root, and loses messages on purpose
+	delete(all, "chaos")                           // its faults take minutes at any scale; see TestSoakChaos
 	harness.RunConcurrently(t, 6, all, libraryRun) // the runs mostly wait
 }
 

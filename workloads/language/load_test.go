@@ -304,8 +304,8 @@ func TestLibrary(t *testing.T) {
 	want := []string{
 		"backlog.yaml", "catchup.yaml", "chaos.yaml", "delay.yaml", "drill.yaml", "failover.yaml", "fanout.yaml",
 		"flashsale-pressure.yaml", "flashsale.yaml", "mixed.yaml", "orderflow.yaml", "orderstream.yaml",
-		"pop.yaml", "power-cut.yaml", "quick.yaml", "request.yaml", "retry.yaml", "rewind.yaml", "smoke.yaml", "soak.yaml",
-		"steady.yaml", "transaction.yaml",
+		"pop.yaml", "quick.yaml", "request.yaml", "retry.yaml", "rewind.yaml", "smoke.yaml", "soak.yaml",
+		"steady.yaml", "transaction.yaml", "upgrade.yaml",
 	}
 	if diff := cmp.Diff(want, names); diff != "" {
 		t.Error(diff)

@@ -14,7 +14,7 @@ name: chaos
 description: "all kinds of message and consumer through all kinds of fault: does the cluster keep its promises?"
 skipUnsupported: true
 faultProbes: false            # failover.yaml measures how long a recovery takes
-vars: {rounds: 1, rate: 10/s}
+vars: {rounds: 1}
 
 topics:
   orders: {queues: 4}
@@ -45,7 +45,7 @@ producers:
   queued: {topic: tasks, size: 256B}
 
 consumers:
-  push: {topic: orders, members: 2, fail: {share: 5%, attempts: 1}}
+  push: {topic: orders, members: 2, processing: 20ms, fail: {share: 5%, attempts: 1}}
   poisoned: {topic: orders, fail: {share: 1%, attempts: always}, maxReconsume: 1}
   tagFilter: {topic: orders, tags: [refunded]}
   sqlFilter: {topic: orders, sql: "amount > 500"}
@@ -58,11 +58,17 @@ consumers:
   expiry: {topic: timeouts}
   calendar: {topic: reminders}
   accounting: {topic: payments}
-  pop: {topic: tasks, mode: pop, members: 2, invisible: 15s, fail: {share: 5%, attempts: 1}}
+  pop:
+    topic: tasks
+    mode: pop
+    members: 2
+    invisible: 20s
+    processing: {distribution: empirical, values: {50ms: 98%, 12s: 2%}}
+    fail: {share: 5%, attempts: 1}
 
 phases:
   faults:
-    arrivals: {plain: 40/s, batched: 20/s, compressed: 2/s, ordered: "${rate}", delayed: 50/s, timed: "${rate}", transactional: "${rate}", queued: 20/s}
+    arrivals: {plain: 40/s, batched: 20/s, compressed: 2/s, ordered: 10/s, delayed: 50/s, timed: 10/s, transactional: 10/s, queued: 20/s}
     order: random
     sequence:
       - {after: 12s, times: "${rounds}", fault: {restart: any master}}
@@ -74,12 +80,18 @@ phases:
       - {after: 5s, times: "${rounds}", fault: {fullDisk: any master, for: 20s}}
       - {after: 5s, times: "${rounds}", fault: {kill: any slave, for: 2s}}
       - {after: 5s, times: "${rounds}", fault: {kill: controller leader, for: 2s}}
+      - {after: 2s, times: "${rounds}", crash: {group: push, for: 3s}}
+      - {after: 2s, times: "${rounds}", crash: {group: orderly, for: 3s}}
+      - {after: 2s, times: "${rounds}", crash: {group: pop, members: 2, for: 3s}}
+      - {after: 2s, times: "${rounds}", rewind: {group: pull, back: 10s}}
   recovery:
     duration: 15s
     members: {backlog: 1}
-    arrivals: {plain: 40/s, batched: 20/s, compressed: 2/s, ordered: "${rate}", delayed: 50/s, timed: "${rate}", transactional: "${rate}", queued: 20/s}
+    arrivals: {plain: 40/s, batched: 20/s, compressed: 2/s, ordered: 10/s, delayed: 50/s, timed: 10/s, transactional: 10/s, queued: 20/s}
   drain: {duration: 150s}
 
 thresholds:
-  - duplicated == 0
+  - duplicated == 0                   # repeats that no fault, retry or rewind explains
+  - outOfOrderInQueue == 0
+  - outage.consumers.max <= 3m        # a stall; a crashed member alone keeps its queues locked for over a minute
 limits: {lateness: 5s}

@@ -60,7 +60,14 @@ func TestOmitUnsupportedFaults(t *testing.T) {
 		return i18n.None
 	}
 
-	plan, err := language.Load("chaos.yaml", language.Options{})
+	plan, err := language.Parse("faults.yaml", []byte(`phases:
+  only:
+    duration: 1m
+    arrivals: 1/s
+    events:
+      - {at: 1s, every: 10s, times: 5, fault: {kill: any master}}
+      - {at: 5s, every: 10s, times: 2, fault: {partition: any master, for: 1s}}
+`), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +109,10 @@ func TestPowerCutIsOmittedOnlyIfExternal(t *testing.T) {
 	}
 
 	for kind, want := range map[profiles.Kind]int{profiles.Go: 2, profiles.External: 1} {
-		plan, err := language.Load("power-cut.yaml", language.Options{})
+		plan, err := language.Parse("faults.yaml", []byte(`phases:
+  before: {duration: 5s, arrivals: 1/s}
+  fault: {duration: 5s, arrivals: 1/s, events: [{at: 1s, fault: {power-cut: all brokers}}]}
+`), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

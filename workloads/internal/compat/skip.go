@@ -31,7 +31,29 @@ func skipUnsupported(plan *workloads.Plan, p *profiles.Profile, check func(*work
 		}
 	}
 
-	return append(warnings, skipUnsupportedFaults(plan, p)...)
+	return slices.Concat(warnings, skipUnsupportedEvents(plan, check), skipUnsupportedFaults(plan, p))
+}
+
+// skipUnsupportedEvents removes the events on consumer groups, such as a crash, that a run cannot carry out.
+func skipUnsupportedEvents(plan *workloads.Plan, check func(*workloads.Plan) error) (warnings []i18n.Message) {
+	for i := range plan.Phases {
+		phase := &plan.Phases[i]
+		for _, e := range slices.Clone(phase.Events) {
+			isPlanned := func(other workloads.Event) bool { return other.Rewind == e.Rewind && other.Crash == e.Crash }
+			if e.Group() == "" || !slices.ContainsFunc(phase.Events, isPlanned) {
+				continue
+			}
+
+			group := plan.Consumers[plan.ConsumerIndex(e.Group())]
+			part := partOf(plan, group.Topic, nil, []workloads.Consumer{group})
+			part.Phases = []workloads.Phase{{Name: phase.Name, Events: []workloads.Event{e}}}
+			if err := check(part); err != nil {
+				plan.RemoveGroupEvent(e)
+				warnings = append(warnings, i18n.Coded("skip.event", "an event of consumer group %s was left out: %v", group.Name, err))
+			}
+		}
+	}
+	return warnings
 }
 
 // partOf returns a plan that has only some groups of one topic, and no phases.

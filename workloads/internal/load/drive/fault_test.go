@@ -49,7 +49,7 @@ func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error)
 	plan := &workloads.Plan{Seed: seed}
 	r := &FaultRunner{Injector: t, Nodes: t.nodes, Plan: plan, Clock: clock.NewRun(clock.Precise{}, plan)}
 	r.Clock.SetStart(time.Now())
-	return r.chooseTarget(context.Background(), &faults.Fault{Action: faults.Kill, Target: target})
+	return r.chooseTarget(context.Background(), &faults.Fault{Action: faults.Kill, Target: target}, 0)
 }
 
 // A node that is down has no role, so "any slave" chooses one that is up.
