@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build release test-release test-java-short dist image-dev test test-e2e test-hostile test-combinations test-java test-differential test-differential-short test-other-systems test-browser test-guides test-kubernetes test-diagnosis test-capacity test-application test-service test-service-capacity vet cross portable race race-core lint readability bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-regressions sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
+.PHONY: build release test-release test-java-short dist image-dev test test-e2e test-hostile test-combinations test-java test-differential test-differential-short test-other-systems test-browser test-guides test-kubernetes test-diagnosis test-capacity test-application test-service test-service-capacity vet cross portable race race-core lint readability bench bench-page bugs failover compare-java compare-brokers soak sim sim-defects sim-regressions sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -151,6 +151,9 @@ bench: ## Go against Java: rates, CPU per message and targets; needs Java; ROWS=
 failover: build ## Go against Java, twelve faults of each kind with both drivers; needs Java, takes hours, resumes
 	bin/rmqbench compare failover.yaml --profiles go-controller,java-controller --driver client-go,wire --repeat 4 --out results/runs/failover --resume \
 	  --set stop=63s --set freeze=127s --set round=190s --set length=570s
+
+bugs: build ## the table of docs/internals/bugs.md; needs Java and root, takes hours, resumes; ONLY=9249,3476 selects
+	$(GO) run ./test/tools/bugs -only '$(ONLY)'
 
 bench-page: ## docs/bench.json and docs/internals/benchmarks.md; needs Java, takes three hours, resumes; ROWS measures some again
 	$(GO) run ./test/tools/bench page -rows '$(ROWS)' $(BENCHFLAGS)

@@ -344,7 +344,7 @@ func checkPlan(t *testing.T, p *workloads.Plan) {
 		}
 
 		for k, e := range ph.Events {
-			if e.At < 0 || e.At > ph.Duration || (k > 0 && e.At < ph.Events[k-1].At) {
+			if e.At < 0 || e.At > ph.Duration || (k > 0 && !ph.Sequential && e.At < ph.Events[k-1].At) {
 				t.Fatalf("events %+v", ph.Events)
 			}
 		}

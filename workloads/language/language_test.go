@@ -272,12 +272,13 @@ func TestEveryField(t *testing.T) {
 		"Plan.LeftOut": true, "Plan.Shadowing": true, "Message.Args": true,
 		// Plan.Searching sets these, and no file does.
 		"Plan.Search": true, "Phase.Steered": true,
+		"Fault.HandOver": true, // a rolling restart sets it during the run
 		// Plan.SearchFrom is a setting that no user has typed.
 		"Setting.Origin": true, "Setting.LacksEquals": true, "Setting.IsLocation": true,
 	}
 	for _, text := range []string{
 		chainAndService, full, fuller, files, captured, collected, disasters, storageFaults, counted, ombSample + "producerRate: 0",
-		watching + "thresholds: [lag bounded]", crashing,
+		watching + "thresholds: [lag bounded]", crashing, rolling,
 	} {
 		p, err := Parse(filepath.Join(dir, "x.yaml"), []byte(text), settingtest.Flags("seed=3"))
 		if err != nil {

@@ -7,6 +7,12 @@ import (
 	"time"
 )
 
+const rolling = `
+skipUnsupported: true
+phases:
+  a: {arrivals: 5/s, sequence: [{rollingRestart: {version: 5.5.1, broker: {traceOn: false}}}, {rollingRestart: {rollback: true}}]}
+`
+
 func TestSequence(t *testing.T) {
 	t.Parallel()
 

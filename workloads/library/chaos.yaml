@@ -25,6 +25,8 @@ topics:
   reminders: {queues: 2}
   payments: {queues: 2}
   tasks: {queues: 4}
+  tickets: {queues: 2}
+  quotes: {queues: 1}
 
 producers:
   plain:
@@ -43,6 +45,9 @@ producers:
     size: 256B
     transaction: {commit: 70%, rollback: 10%, unknown: 20%, check: {commit: 50%, rollback: 50%}}
   queued: {topic: tasks, size: 256B}
+  prioritized: {topic: tickets, size: 256B, priority: {0: 80%, 1: 20%}}
+  oneWay: {topic: logs, size: 256B, oneWay: true, tags: info}
+  requests: {topic: quotes, size: 256B, request: true}
 
 consumers:
   push: {topic: orders, members: 2, processing: 20ms, fail: {share: 5%, attempts: 1}}
@@ -58,6 +63,8 @@ consumers:
   expiry: {topic: timeouts}
   calendar: {topic: reminders}
   accounting: {topic: payments}
+  support: {topic: tickets, invisible: 20s}
+  replier: {topic: quotes, reply: 128B}
   pop:
     topic: tasks
     mode: pop
@@ -68,7 +75,9 @@ consumers:
 
 phases:
   faults:
-    arrivals: {plain: 40/s, batched: 20/s, compressed: 2/s, ordered: 10/s, delayed: 50/s, timed: 10/s, transactional: 10/s, queued: 20/s}
+    arrivals:
+      {plain: 30/s, batched: 10/s, compressed: 1/s, ordered: 10/s, delayed: 40/s, timed: 10/s, transactional: 10/s,
+       queued: 20/s, prioritized: 2/s, oneWay: 1/s, requests: 1/s}
     order: random
     sequence:
       - {after: 12s, times: "${rounds}", fault: {restart: any master}}
@@ -87,10 +96,13 @@ phases:
   recovery:
     duration: 15s
     members: {backlog: 1}
-    arrivals: {plain: 40/s, batched: 20/s, compressed: 2/s, ordered: 10/s, delayed: 50/s, timed: 10/s, transactional: 10/s, queued: 20/s}
+    arrivals:
+      {plain: 30/s, batched: 10/s, compressed: 1/s, ordered: 10/s, delayed: 40/s, timed: 10/s, transactional: 10/s,
+       queued: 20/s, prioritized: 2/s, oneWay: 1/s, requests: 1/s}
   drain: {duration: 150s}
 
 thresholds:
+  - {threshold: faults.send.errorRate <= 100%, replacesDefault: true}     # no setting promises that a send succeeds
   - duplicated == 0                   # repeats that no fault, retry or rewind explains
   - outOfOrderInQueue == 0
   - outage.consumers.max <= 3m        # a stall; a crashed member alone keeps its queues locked for over a minute

@@ -19,7 +19,7 @@ func skipUnsupported(plan *workloads.Plan, p *profiles.Profile, check func(*work
 		err := check(partOf(plan, g.Topic, []workloads.Producer{g}, nil))
 		if err != nil && len(plan.Producers) > 1 {
 			plan.RemoveProducer(g.Name)
-			warnings = append(warnings, i18n.Coded("skip.producer", "producer group %s was left out: %v", g.Name, err))
+			warnings = append(warnings, describeSkippedGroup(err))
 		}
 	}
 
@@ -27,11 +27,15 @@ func skipUnsupported(plan *workloads.Plan, p *profiles.Profile, check func(*work
 		senders := slices.DeleteFunc(slices.Clone(plan.Producers), func(s workloads.Producer) bool { return s.Topic != g.Topic })
 		if err := check(partOf(plan, g.Topic, senders, []workloads.Consumer{g})); err != nil {
 			plan.RemoveConsumer(g.Name)
-			warnings = append(warnings, i18n.Coded("skip.consumer", "consumer group %s was left out: %v", g.Name, err))
+			warnings = append(warnings, describeSkippedGroup(err))
 		}
 	}
 
 	return slices.Concat(warnings, skipUnsupportedEvents(plan, check), skipUnsupportedFaults(plan, p))
+}
+
+func describeSkippedGroup(reason error) i18n.Message {
+	return i18n.Coded("skip.group", "a group was left out: %v", reason)
 }
 
 // skipUnsupportedEvents removes the events on consumer groups, such as a crash, that a run cannot carry out.

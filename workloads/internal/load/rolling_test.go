@@ -194,7 +194,7 @@ func TestRollingRestartOrder(t *testing.T) {
 
 			isNewVersion := func(e results.Event) bool { return e.What == "version" }
 			versions := len(run.Events) - len(slices.DeleteFunc(slices.Clone(run.Events), isNewVersion))
-			if run.Verdict.Status != results.Pass || len(run.Faults) != len(c.nodes) || versions != len(c.nodes) {
+			if run.Result() != results.ResultPass || len(run.Faults) != len(c.nodes) || versions != len(c.nodes) {
 				t.Errorf("verdict %+v, events %+v", run.Verdict, run.Events)
 			}
 		})
@@ -234,8 +234,8 @@ func TestNodeThatDoesNotReturnStopsTheProcedure(t *testing.T) {
 	run, log := c.run(inSequence("{rollingRestart: {}}, {fault: {kill: b}}"), 0, nil)
 
 	reasons := strings.Join(results.Texts(run.Verdict.Reasons), "\n")
-	if log != "restart namesrv, restart a-s" || run.Verdict.Status != results.Fail || !strings.Contains(reasons, "store is locked") {
-		t.Errorf("%s: %s\n%s", log, run.Verdict.Status, reasons)
+	if log != "restart namesrv, restart a-s" || run.Result() != results.ResultFail || !strings.Contains(reasons, "store is locked") {
+		t.Errorf("%s: %s\n%s", log, run.Result(), reasons)
 	}
 }
 
@@ -247,7 +247,7 @@ func TestRollingRestartOutlastsItsPhase(t *testing.T) {
 
 	reasons := strings.Join(results.Texts(run.Verdict.Reasons), "\n")
 	if strings.Count(log, "restart") != 3 || !strings.Contains(reasons, "2 nodes were restarted after the end of the load") {
-		t.Errorf("%s: %s\n%s", log, run.Verdict.Status, reasons)
+		t.Errorf("%s: %s\n%s", log, run.Result(), reasons)
 	}
 }
 
@@ -267,7 +267,7 @@ func TestSequenceWaitsForSlowNodes(t *testing.T) {
 		}
 
 		planned := int64(2 * (length + 5*time.Second).Seconds())
-		if acked := run.Ledger.Acked; run.Verdict.Status != results.Pass || acked < planned-2 || acked > planned+2 {
+		if acked := run.Ledger.Acked; run.Result() != results.ResultPass || acked < planned-2 || acked > planned+2 {
 			t.Errorf("%d generators: %d of %d messages, verdict %+v", generators, acked, planned, run.Verdict)
 		}
 	}
