@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
@@ -56,13 +57,21 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	if found := describeViolations(l, run); len(found) > 0 {
 		verdict.Sentence = l.Paragraph(verdict.Sentence, l.Paragraph(found...))
 		if verdict.Result == results.ResultPass {
-			verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("The workload's checks allow that."))
+			verdict.Sentence = l.Paragraph(verdict.Sentence, explainAllowed(l, run))
 			verdict.Style = doc.StatusWarning
 			verdict.Mark = "!"
 		}
 	}
 
 	return verdict
+}
+
+// explainAllowed says why the violations of a run that has passed are no failure.
+func explainAllowed(l locale.Language, run *results.Run) string {
+	if slices.ContainsFunc(run.Verdict.Reasons, func(m i18n.Message) bool { return m.Code == results.CodePermittedLoss }) {
+		return l.Sprintf("The brokers' settings and the workload's checks allow that.")
+	}
+	return l.Sprintf("The workload's checks allow that.")
 }
 
 // describeFailures describes the gravest of the refuted checks of a run, and counts the others.

@@ -40,6 +40,10 @@ type Fault struct {
 	Notes []i18n.Message `json:"notes,omitempty"`
 }
 
+// CodePermittedLoss is the code of a reason that says how many acknowledged messages an event has cost, and which setting
+// permits that. The default checks do not count these messages.
+const CodePermittedLoss = "permit.price"
+
 // Died is the action of a fault that was not injected: a node exited unexpectedly.
 const Died = "died"
 

@@ -46,7 +46,8 @@ func runStorageFault(t *testing.T, profile, fault, flushDiskType string, args ..
 	}
 
 	code := 0
-	if run.Faults[0].MissingCount.IsPositive() || hasReason(run, "did not recover") {
+	isPermitted := strings.Contains(fault, "power-cut") && flushDiskType == "ASYNC_FLUSH"
+	if (run.Faults[0].MissingCount.IsPositive() && !isPermitted) || hasReason(run, "did not recover") {
 		code = 99
 	}
 
@@ -79,6 +80,9 @@ func TestPowerCut(t *testing.T) {
 				missing := f.MissingCount.IsPositive()
 				if !f.MissingCount.IsKnown() || (missing && !loses) ||
 					hasReason(run, "missing after power-cut") != missing || !hasReason(run, "loop device") {
+					t.Fatalf("%+v; %q", f, run.Verdict.Reasons)
+				}
+				if hasReason(run, "flushDiskType=ASYNC_FLUSH permits that; SYNC_FLUSH prevents it") != missing {
 					t.Fatalf("%+v; %q", f, run.Verdict.Reasons)
 				}
 				if loses && !missing { // the kernel may write back at any time, as when other processes dirty many pages

@@ -27,6 +27,9 @@ type Evidence struct {
 	// MissingAfter has results.Outage.Missing of the outages that overlap no fault, by their AtMillis.
 	MissingAfter map[int64]results.Count
 
+	// Losses are the violations that a truncated log would explain. Only a run with faults and a drill have them.
+	Losses []Loss `json:",omitempty"`
+
 	End EndState
 	// CannotRead means that the run has no means or no right to read its topics back.
 	CannotRead bool
@@ -56,6 +59,43 @@ type Evidence struct {
 
 	// TargetNotes are about the target, and Notes about the run and what it could not see. Neither affects the result.
 	TargetNotes, Notes []i18n.Message
+}
+
+// Loss is a number of violations that would follow if a broker had lost a LogWrite.
+type Loss struct {
+	// Kind is a count of the ledger, or results.KindMissing, which counts each acknowledged message among the others once.
+	Kind  string
+	Group string `json:",omitzero"` // the consumer group in which the violations count, if any
+	LogWrite
+	Count int64
+}
+
+// LogWrite says when a broker may have written a message to its log.
+type LogWrite struct {
+	Broker string `json:",omitzero"` // empty if it is not known
+	// Stored lasts from the send to its result. In Released, the broker wrote the message again: when it was due, committed,
+	// sent back or retried.
+	Stored, Released Period `json:",omitzero"`
+	Fate             Fate   `json:",omitzero"`
+}
+
+// Fate says how a message that a group has not received relates to a LogWrite. It is empty if the write is the message's own.
+type Fate string
+
+// The other fates.
+const (
+	// Replaced means that the message got the offset of the write, which the group had passed.
+	Replaced Fate = "replaced"
+	// Unlocated means that the write is the message's own, and that it may still be stored, at an offset that is not known.
+	Unlocated Fate = "unlocated"
+)
+
+// Period is a part of a run. The zero value is no period.
+type Period struct{ From, To time.Duration }
+
+// Overlaps reports whether p has a moment between two times.
+func (p Period) Overlaps(from, to time.Duration) bool {
+	return p != Period{} && p.From <= to && from <= p.To
 }
 
 // GroupEvidence says why messages of a consumer group may be unaccounted for.

@@ -57,6 +57,8 @@ type account struct {
 	receivedByAny  SequenceSet
 	pendingRetries int64 // messages that a handler failed, and that are neither retried nor dead
 
+	dates *dates // nil without Config.TracesLosses
+
 	ackedBy SequenceSet // the indices of the brokers that have acknowledged a message; only for Config.SharedTopics
 	// maxSpan bounds the messages in flight: message n+maxSpan was sent after message n had been acknowledged.
 	maxSpan int64
@@ -129,6 +131,8 @@ type subscription struct {
 	revived        SequenceSet   // the repeats that the event which ends at revivedUntil has explained
 	revivedUntil   int64
 	released       releaseState
+
+	failures map[int64]failureDate // only with Config.TracesLosses
 }
 
 func newSubscription(account *account, subscriber *subscriber) subscription {

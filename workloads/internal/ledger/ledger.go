@@ -28,6 +28,9 @@ type Config struct {
 	// violations.
 	SharedTopics []string
 
+	// TracesLosses enables Ledger.ListLosses.
+	TracesLosses bool
+
 	// Generators is the number of journals, at least 1.
 	Generators int
 	// ClockUncertainty is the maximum difference between the clocks of two generators. Two deliveries to different
@@ -103,6 +106,9 @@ type Group struct {
 	Members int
 	// InvisibleTime is set for a POP group: how long the broker waits for an ack before it redelivers a message.
 	InvisibleTime time.Duration
+	// RetryDelay returns how long a broker holds a message back whose handler has failed a number of times. Only
+	// Config.TracesLosses needs it.
+	RetryDelay func(failures int) time.Duration
 	// MaySkip means that the group may legitimately skip offsets although it neither filters nor pops.
 	MaySkip bool
 	// TimesProcessing means that the group's members call Journal.RecordProcessed.
@@ -154,6 +160,10 @@ func New(config Config) *Ledger {
 		l.workers[i].firstDelivery.Worker = i
 	}
 
+	if config.TracesLosses {
+		l.suspects = &suspects{reused: map[queueOffset]uint64{}}
+	}
+
 	l.subscribers, l.byGroup = newSubscribers(config.Groups)
 	for i := range config.Producers {
 		l.addAccount(&config.Producers[i])
@@ -178,6 +188,9 @@ func (l *Ledger) addAccount(producer *Producer) {
 		rings:         l.ringsOf(producer.Topic),
 		locations:     newLocationTable(max(64, recentLocations/producers), max(1024, maxLocations/producers)),
 		transactional: producer.Transactional,
+	}
+	if l.config.TracesLosses {
+		account.dates = &dates{byBroker: map[int32]*SequenceSet{}, byDue: map[int64]*SequenceSet{}}
 	}
 
 	for _, subscriber := range l.subscribers {

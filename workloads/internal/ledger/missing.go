@@ -130,6 +130,7 @@ func (s *summarizer) classifyMissing(message *missingMessage) (wasSkipped bool) 
 	counts := message.subscriber.counts
 	if s.isLost(message) {
 		counts.Lost++
+		s.noteLost(message)
 		s.addViolation(message.asViolation())
 		return false
 	}

@@ -154,6 +154,8 @@ func (s *state) reportConflict(queue topicQueue, message results.Observation, ot
 		return
 	}
 
+	s.suspects.addReuse(queueOffset{queue, message.Offset}, other)
+
 	violation := newViolation(results.KindOffsetConflict, group, message)
 	if other != 0 {
 		id := s.identityOf(other)
@@ -229,6 +231,7 @@ func (l *Ledger) checkFetch(queue *queueState, receipt *receipt, isDuplicate boo
 	}
 
 	queue.backwardSteps++
+	l.noteBackwardStep(receipt)
 
 	violation := l.violationOf(results.KindBackwardStep, receipt)
 	violation.Earlier = results.Observation{

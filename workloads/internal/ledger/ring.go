@@ -60,6 +60,15 @@ func (r *offsetRing) observe(offset int64, message uint64) (other uint64) {
 	}
 }
 
+// messageAt returns the number of the message that was first observed at an offset, or 0.
+func (r *offsetRing) messageAt(offset int64) uint64 {
+	word := r.slots[int(offset)&(len(r.slots)-1)].Load()
+	if word>>messageBits != uint64(offset>>r.shift-r.firstLap) {
+		return 0
+	}
+	return word & maxMessage
+}
+
 // all yields the offsets that the ring remembers, with their messages.
 func (r *offsetRing) all(yield func(offset int64, message uint64) bool) {
 	for i := range r.slots {

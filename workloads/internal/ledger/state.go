@@ -32,6 +32,7 @@ type state struct {
 	// The fields above are saved in the file. The fields below exist only during a run.
 
 	violationCounts kindCounts                                // guarded by mu
+	suspects        *suspects                                 // nil without Config.TracesLosses
 	interim         bool                                      // this is a copy that Ledger.Interim has made
 	onSkipped       func(group, phase int, mayBeDelayed bool) // see Config
 }

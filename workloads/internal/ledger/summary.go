@@ -82,6 +82,9 @@ func withExamples(result results.Ledger) results.Ledger {
 // summarizeFully computes the result, with up to results.MaxViolationsInFile violations of each kind.
 func (s *state) summarizeFully() results.Ledger {
 	summarizer := newSummarizer(s)
+	if s.suspects != nil {
+		s.suspects.lost = nil
+	}
 
 	// The accounts come first, because the number of messages sent bounds the skipped offsets of a queue.
 	for _, account := range s.accounts {

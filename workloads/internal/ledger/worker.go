@@ -121,6 +121,9 @@ func (w *worker) importSends(index, stripe int, entries []sendEntry) {
 		}
 
 		w.applySendEntry(current, entry)
+		if current.dates != nil {
+			current.recordDates(entry, w.round[index].at)
+		}
 	}
 }
 
@@ -296,8 +299,10 @@ func (w *worker) applyReceipt(receipt *receipt) (done bool) {
 		return false
 	case receipt.flags.has(flagInterrupted) && !isForeign:
 		subscription.recordInterruption(queue, receipt)
+		subscription.dateFailure(receipt)
 	case !isForeign:
 		subscription.recordHandlerFailure(receipt.sequence)
+		subscription.dateFailure(receipt)
 	}
 
 	return true

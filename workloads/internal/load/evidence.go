@@ -58,6 +58,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *analysis.Measurement
 	}
 
 	m.Faults = run.Faults
+	m.Losses = co.collector.Ledger.ListLosses(co.clock.Start)
 	m.MissingAfter = map[int64]results.Count{}
 	for _, o := range outages {
 		if o.Missing.IsKnown() {

@@ -11,7 +11,8 @@
 //  1. It finds out which brokers serve at the end (serving.go).
 //  2. It looks for disturbances, which make the run invalid: a late generator, or a machine that interfered (machine.go).
 //  3. It evaluates each threshold (this file, lag.go, watched.go), and asks whether the generator explains a
-//     failure (disturbance.go). It names no other culprit: that is the job of the diagnosis.
+//     failure (disturbance.go). It names no other culprit: that is the job of the diagnosis. The default checks leave
+//     out the losses that the brokers' settings permit (permits.go).
 //  4. It adds the reasons and notes (notes.go). If the run is not valid, no threshold remains proven.
 package judge
 
@@ -39,6 +40,8 @@ type Case struct {
 	// Samples returns the latencies of a log (see results.Timings) for a group and a broker ("": all), in the phases that
 	// keep accepts.
 	Samples func(log, group, broker string, keep func(phase string) bool) *hdrhistogram.Histogram
+
+	permitted map[permittedCount]int64 // the violations that default checks leave out; set by Measurement.Conclude
 }
 
 // Of returns the case of a stored run.
@@ -163,7 +166,18 @@ func (c *Case) evaluateCount(threshold workloads.Threshold) evaluation {
 	}
 
 	count, _ := ledger.Value(threshold.Group, threshold.Metric)
+
+	var permitted int64
+	if threshold.Default {
+		permitted = min(count, c.permitted[permittedCount{group: threshold.Group, metric: threshold.Metric}])
+		count -= permitted
+	}
+
 	result := newEvaluation(threshold, float64(count), FormatValue(threshold, float64(count)))
+	if permitted > 0 {
+		result.Actual = i18n.Coded("actual.withoutPermitted", "%s, not counting what the settings permit (%s)",
+			result.Actual, i18n.Count(permitted))
+	}
 	if moved := ledger.OutOfOrderAcrossQueues(threshold.Group); threshold.Metric == results.KindOutOfOrder && moved > 0 {
 		result.Actual = i18n.Coded("actual.keysMoved", "%s (%s because their keys changed their queue)",
 			result.Actual, i18n.Count(moved))

@@ -37,8 +37,10 @@ func (m *Measurement) Conclude() {
 	run.Verdict.SendsOnly = !r.Plan.ObservesOnly() && !r.Plan.ReceivesOwnMessages() && (r.CannotRead || run.Ledger.Acked == 0)
 	run.Ledger.NotReadBack = r.whyNotReadBack()
 
-	// The thresholds depend on all of these: the errors that faults excuse, the brokers that serve, and the disturbances.
+	// The thresholds depend on all of these: the errors that faults excuse, the losses that settings permit, the brokers
+	// that serve, and the disturbances.
 	r.excuses = r.listExcuses()
+	prices := r.applyPermits()
 	r.recordServing()
 	machineFaults, machineNotes := r.judgeMachines()
 	disturbances := slices.Concat(
@@ -53,7 +55,7 @@ func (m *Measurement) Conclude() {
 	// The gravest reasons come first.
 	r.addReasons(results.Incomplete, slices.Concat([]i18n.Message{r.Abort.Reason}, r.Failures, matchFailures))
 	r.addReasons(results.Invalid, slices.Concat(disturbances, missedByLag))
-	r.addReasons(results.Valid, matchNotes)
+	r.addReasons(results.Valid, slices.Concat(prices, matchNotes))
 	r.addReasons(results.Valid, slices.Concat(r.TargetNotes, r.probeNotes(), r.backlogNotes(), machineNotes, r.clientErrorNotes()))
 	r.addReasons(results.Valid, slices.Concat(r.behaviorNotes(), r.timingNotes(), r.watchNotes(), r.workloadNotes(), r.Notes))
 

@@ -2,6 +2,7 @@ package layout
 
 import (
 	"slices"
+	"time"
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -26,6 +27,7 @@ func (l *Layout) LedgerConfig() ledger.Config {
 		TopicNames:   names,
 		SharedTopics: l.sharedTopics(),
 		Generators:   l.Generators,
+		TracesLosses: len(l.Plan.Faults()) > 0 || l.Plan.Drill,
 	}
 }
 
@@ -117,6 +119,7 @@ func (l *Layout) ledgerGroups() []ledger.Group {
 			SQL:           c.SQL,
 			Match:         l.matcher(c),
 			InvisibleTime: l.InvisibleTime(c),
+			RetryDelay:    func(failures int) time.Duration { return l.retryDelay(c, failures) },
 
 			TimesProcessing: l.Plan.TimesProcessing(c),
 		}
@@ -129,6 +132,18 @@ func (l *Layout) ledgerGroups() []ledger.Group {
 	}
 
 	return out
+}
+
+// retryDelay returns how long a broker may hold a message back after its handler has failed a number of times.
+func (l *Layout) retryDelay(group *workloads.Consumer, failures int) time.Duration {
+	const firstRetryLevel = 3
+
+	// POP does not use the broker's table, but waits as long as the default one says, or for the invisible time.
+	levels := l.DelayLevels
+	if l.Pops(group) {
+		levels = payload.DelayLevels("")
+	}
+	return max(levels[min(firstRetryLevel+failures-1, len(levels)-1)], l.InvisibleTime(group))
 }
 
 // Selectors returns the filter of each consumer group.
