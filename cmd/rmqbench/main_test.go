@@ -253,6 +253,31 @@ func TestInterrupts(t *testing.T) {
 	})
 }
 
+// SIGTERM ends the load of a drill however often it comes. Only Ctrl-C then stops the run.
+func TestSIGTERMEndsLoadOfDrill(t *testing.T) {
+	t.Parallel()
+
+	synctest.Test(t, func(t *testing.T) {
+		signals := make(chan os.Signal, 2)
+		s := &state{stderr: io.Discard, signals: func() (<-chan os.Signal, func()) { return signals, func() {} }}
+
+		i := s.newInterrupts(t.Context())
+		i.listen()
+		defer i.release()
+		i.drilling.Store(true)
+
+		signals <- syscall.SIGTERM
+		signals <- syscall.SIGTERM
+		synctest.Wait()
+		if i.loadEnded.Err() == nil || i.ctx.Err() != nil {
+			t.Errorf("the load has ended: %v; the run was stopped: %v", i.loadEnded.Err(), i.ctx.Err())
+		}
+
+		signals <- os.Interrupt
+		<-i.ctx.Done()
+	})
+}
+
 // The process waits for the registered cleanup, however long it takes.
 func TestCleanupBeforeExit(t *testing.T) {
 	t.Parallel()

@@ -22,7 +22,7 @@ type runPrinter struct {
 	flags    *runFlags
 	brief    bool             // no live view, and one line per run: the runs are part of a larger command
 	silent   bool             // do not print results
-	drill    bool             // Ctrl-C ends only the load, once that has begun
+	drill    bool             // Ctrl-C and SIGTERM end only the load, once that has begun
 	observes bool             // Ctrl-C and SIGTERM end the run normally, once it has begun
 	endpoint *export.Endpoint // nil without --metrics
 

@@ -91,19 +91,23 @@ func (i *interrupts) awaitStop(signals <-chan os.Signal) bool {
 
 // endsLoad ends a drill's load or an observation if a signal asks for that, and reports whether it does.
 func (i *interrupts) endsLoad(sig os.Signal) bool {
-	endsObservation := i.observing.Load() && (sig == os.Interrupt || sig == syscall.SIGTERM)
+	isObserving := i.observing.Load()
+	asksToEnd := sig == os.Interrupt || sig == syscall.SIGTERM
 
 	switch {
+	case !asksToEnd, !isObserving && !i.drilling.Load():
+		return false
 	case i.loadEnded.Err() != nil:
-		return endsObservation && sig == syscall.SIGTERM // timeout(1) sends it twice
-	case endsObservation:
+		return sig == syscall.SIGTERM // timeout(1) sends it twice
+	case isObserving:
 		i.endLoad()
 		i.acknowledge(i18n.Sprintf("The observation ends. Ctrl-C now stops the run without a verdict."))
-	case sig == os.Interrupt && i.drilling.Load():
+	case sig == os.Interrupt:
 		i.endLoad()
 		i.acknowledge(i18n.Sprintf("The load ends, and the consumers drain. Ctrl-C again stops the run without a verdict."))
 	default:
-		return false
+		i.endLoad()
+		i.acknowledge(i18n.Sprintf("The load ends, and the consumers drain. Ctrl-C now stops the run without a verdict."))
 	}
 	return true
 }

@@ -202,3 +202,19 @@ func TestDrill(t *testing.T) {
 	p := startProbe(t, cluster)
 	harness.Attempt(t, func() error { return runDrill(t, cluster, p, []disruption{{faults.Kill, "broker-a", time.Second}}) })
 }
+
+// A script ends a drill with SIGTERM. The threshold on disappeared messages is proven only by a read-back.
+func TestDrillEndsWithSIGTERM(t *testing.T) {
+	t.Parallel()
+
+	c := rmqbench(t, "run", "drill.yaml", "--out", "one", "--driver", "wire", "--threshold", "disappeared == 0",
+		"--set", "limits.lateness=1m", "--set", "limits.drops=100%")
+	c.start(t)
+	c.awaitLoad(t)
+	signal(t, c.Process.Pid, syscall.SIGTERM)
+	c.wait(t, 0)
+
+	if l := c.record(t, "one").Run.Ledger; l.Acked == 0 || l.Received < l.Acked || !l.Disappeared.IsKnown() {
+		t.Errorf("%+v", l)
+	}
+}
