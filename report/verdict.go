@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
@@ -54,10 +53,18 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 		verdict.Sentence = l.Sprintf("The run did not finish: these results cover what was measured until it stopped.")
 	}
 
-	if found := describeViolations(l, run); len(found) > 0 {
+	violations := run.Violations()
+	if prices := describePrices(l, run); len(prices) > 0 && verdict.Result == results.ResultPass {
+		violations = slices.DeleteFunc(violations, func(name string) bool { return slices.Contains(lossCounts, name) })
+		verdict.Sentence = l.Paragraph(verdict.Sentence, l.Paragraph(prices...))
+		verdict.Style = doc.StatusWarning
+		verdict.Mark = "!"
+	}
+
+	if found := describeViolations(l, run, violations); len(found) > 0 {
 		verdict.Sentence = l.Paragraph(verdict.Sentence, l.Paragraph(found...))
 		if verdict.Result == results.ResultPass {
-			verdict.Sentence = l.Paragraph(verdict.Sentence, explainAllowed(l, run))
+			verdict.Sentence = l.Paragraph(verdict.Sentence, l.Sprintf("The workload's checks allow that."))
 			verdict.Style = doc.StatusWarning
 			verdict.Mark = "!"
 		}
@@ -66,12 +73,17 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	return verdict
 }
 
-// explainAllowed says why the violations of a run that has passed are no failure.
-func explainAllowed(l locale.Language, run *results.Run) string {
-	if slices.ContainsFunc(run.Verdict.Reasons, func(m i18n.Message) bool { return m.Code == results.CodePermittedLoss }) {
-		return l.Sprintf("The brokers' settings and the workload's checks allow that.")
+// lossCounts are the counts that a loss which the settings permit may raise.
+var lossCounts = []string{results.KindLost, results.KindDisappeared, results.KindOffsetConflict, results.KindBackwardStep}
+
+// describePrices says which losses the brokers' settings have permitted.
+func describePrices(l locale.Language, run *results.Run) (all []string) {
+	for _, reason := range run.Verdict.Reasons {
+		if reason.Code == results.CodePermittedLoss {
+			all = append(all, l.Sprintf("%s.", l.Message(reason)))
+		}
 	}
-	return l.Sprintf("The workload's checks allow that.")
+	return all
 }
 
 // describeFailures describes the gravest of the refuted checks of a run, and counts the others.
@@ -116,8 +128,8 @@ func describeUnknowns(l locale.Language, run *results.Run) string {
 }
 
 // describeViolations returns a sentence for each kind of violation that a run has, and that no failed check counts.
-func describeViolations(l locale.Language, run *results.Run) (all []string) {
-	for _, name := range run.Violations() {
+func describeViolations(l locale.Language, run *results.Run, violations []string) (all []string) {
+	for _, name := range violations {
 		isOnCount := func(t results.Threshold) bool { return slices.Contains(locale.ThresholdMetric(t).Names(), name) }
 		if !slices.ContainsFunc(run.MissedThresholds(), isOnCount) {
 			all = append(all, locale.DescribeCount(l, name, present.Count(l, name, run)))

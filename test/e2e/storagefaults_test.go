@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/test/internal/harness"
@@ -82,7 +83,8 @@ func TestPowerCut(t *testing.T) {
 					hasReason(run, "missing after power-cut") != missing || !hasReason(run, "loop device") {
 					t.Fatalf("%+v; %q", f, run.Verdict.Reasons)
 				}
-				if hasReason(run, "flushDiskType=ASYNC_FLUSH permits that; SYNC_FLUSH prevents it") != missing {
+				isPrice := func(reason i18n.Message) bool { return reason.Code == results.CodePermittedLoss }
+				if slices.ContainsFunc(run.Verdict.Reasons, isPrice) != missing {
 					t.Fatalf("%+v; %q", f, run.Verdict.Reasons)
 				}
 				if loses && !missing { // the kernel may write back at any time, as when other processes dirty many pages

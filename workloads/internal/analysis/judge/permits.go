@@ -310,7 +310,7 @@ func (p *price) describe() i18n.Message {
 		lost = i18n.Coded("permit.skipped", "%s, including %s sent after it, at offsets that consumers had already passed",
 			lost, i18n.Count(p.skipped))
 	}
-	return i18n.Coded(results.CodePermittedLoss, "%s. %s permits that; %s prevents it", lost, p.tradeOff.setting, p.tradeOff.remedy)
+	return i18n.Coded("permit.price", "%s. %s permits that; %s prevents it", lost, p.tradeOff.setting, p.tradeOff.remedy)
 }
 
 // formatClock returns a time of the run as the summary's list of events has it.
