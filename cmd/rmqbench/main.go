@@ -19,6 +19,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"golang.org/x/term"
 
@@ -55,6 +56,7 @@ func processState() *state {
 		},
 		exit:        os.Exit,
 		mayDownload: true,
+		clusterWait: time.Minute, // Java's broker needs up to half of that to start, and repeats a failed registration after 30 s
 	}
 }
 
@@ -81,6 +83,8 @@ type state struct {
 	exit func(code int)
 	// mayDownload allows downloading Java jars to validate settings against.
 	mayDownload bool
+	// clusterWait is runner.Options.ClusterWait.
+	clusterWait time.Duration
 
 	stop    *interrupts     // set by main
 	display *spool.Queue    // of notes and live views; set by main

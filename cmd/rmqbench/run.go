@@ -182,6 +182,7 @@ func (s *state) baseOptions(f *runFlags) (runner.Options, error) {
 		Calibration: calibration,
 		Nodes:       runner.NodeOptions{Command: node, Download: s.mayDownload},
 		History:     s.runs,
+		ClusterWait: s.clusterWait,
 		Console:     runner.Console{Notice: s.note, Confirm: s.confirm, Interrupts: s.stop, Verbose: s.verbose, NameFlags: true},
 	}, err
 }

@@ -409,8 +409,10 @@ func TestNoJava(t *testing.T) {
 func TestUnreachableExternalCluster(t *testing.T) {
 	t.Parallel()
 	c := rmqbench(t, smoke("--out", "one", "--profile", "external", "--set", "namesrv=127.0.0.1:1")...)
-	c.run(t, 1)
-	c.wantStderrLine(t, "no name server is reachable", "127.0.0.1:1")
+	c.start(t)
+	c.process.Await(`Waiting up to \w+ for a name server at 127.0.0.1:1`)
+	signal(t, c.Process.Pid, syscall.SIGTERM)
+	_ = c.Wait() // package session tests the end of the wait
 }
 
 // On an external cluster the run leaves everything as it was.

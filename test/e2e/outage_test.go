@@ -203,12 +203,12 @@ func TestDrill(t *testing.T) {
 	harness.Attempt(t, func() error { return runDrill(t, cluster, p, []disruption{{faults.Kill, "broker-a", time.Second}}) })
 }
 
-// A script ends a drill with SIGTERM. The threshold on disappeared messages is proven only by a read-back.
+// A script ends a drill with SIGTERM. Only a read-back can prove the threshold.
 func TestDrillEndsWithSIGTERM(t *testing.T) {
 	t.Parallel()
 
-	c := rmqbench(t, "run", "drill.yaml", "--out", "one", "--driver", "wire", "--threshold", "disappeared == 0",
-		"--set", "limits.lateness=1m", "--set", "limits.drops=100%")
+	c := rmqbench(t, "run", "drill.yaml", "--out", "one", "--driver", "wire",
+		"--set", "thresholds=[disappeared == 0]", "--set", "limits.lateness=1m", "--set", "limits.drops=100%")
 	c.start(t)
 	c.awaitLoad(t)
 	signal(t, c.Process.Pid, syscall.SIGTERM)

@@ -3,6 +3,7 @@ package capacity
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/session"
 	"rmqbench/workloads/runner"
 )
 
@@ -97,8 +99,8 @@ func prepareWithLightestDriver(ctx context.Context, o runner.Options) (*runner.J
 	withWire := o
 	withWire.Driver = wire.Name
 	job, wireErr := runner.Prepare(ctx, withWire)
-	if wireErr == nil {
-		return job, nil
+	if wireErr == nil || errors.Is(wireErr, session.ErrNotReady) {
+		return job, wireErr
 	}
 
 	// Other systems have drivers of their own.

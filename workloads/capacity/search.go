@@ -313,6 +313,7 @@ func (s *Search) prepareRun(ctx context.Context, sets setting.List) (*runner.Job
 	o := s.config.Run
 	o.History = s.job.Options.History
 	o.StartCaughtUp = true // an application outlives a run, and its backlog would count against the next one
+	o.ClusterWait = 0      // the cluster has been up
 	o.Set = slices.Concat(o.Set, sets)
 	return runner.Prepare(context.WithoutCancel(ctx), o) // an interrupt must end the run, which records it
 }

@@ -45,10 +45,12 @@ type Job struct {
 	driver    driver.Spec
 	client    string       // see results.Run.Client
 	requested fleet.Choice // a Remote's coordinator chooses again from this, because only it can reach the target
+
+	hasAwaitedCluster bool
 }
 
 // Prepare loads the workload and the profile, and checks that the workload, the profile and the driver are compatible. It
-// starts nothing, but may connect to an external target to learn its protocol. Errors in the input wrap ErrUsage; errors in
+// starts nothing, but may connect to an external target to learn its protocol, and wait for it. Errors in the input wrap ErrUsage; errors in
 // the workload file also wrap *language.Errors.
 //
 // Prepare also installs the driver's client, and may execute it to check its settings. With
@@ -69,7 +71,28 @@ func (j *Job) prepare(ctx context.Context) error {
 	if j.Options.DryRun {
 		return j.inspectClient(ctx)
 	}
-	return j.makeRunnable(ctx)
+	if err := j.makeRunnable(ctx); err != nil {
+		return err
+	}
+	return j.awaitCluster(ctx)
+}
+
+// awaitCluster implements Options.ClusterWait. A job waits only once.
+func (j *Job) awaitCluster(ctx context.Context) error {
+	o := &j.Options
+	if j.hasAwaitedCluster || o.ClusterWait == 0 || o.DryRun || o.isRemote() || j.Profile.StartsNodes() {
+		return nil
+	}
+	j.hasAwaitedCluster = true
+
+	return session.Startup{Profile: j.Profile, Access: j.access.Load, Timeout: o.ClusterWait, Note: j.notify}.Await(ctx)
+}
+
+// notify tells the user something outside of a run.
+func (j *Job) notify(text Message) {
+	if j.Options.Console.Notice != nil {
+		j.Options.Console.Notice(text)
+	}
 }
 
 // checkInput treats files and settings only as data, because the user may not trust them yet. A step
@@ -101,6 +124,14 @@ func (j *Job) checkInput(ctx context.Context) error {
 	}
 
 	j.requested = fleet.Choice{Driver: j.Options.Driver, Protocol: j.Profile.Protocol}
+
+	// Only a running proxy shows its protocol. Any other wait comes last, so that it delays no error in the input.
+	if j.Profile.IsRocketMQ() && len(j.Profile.Endpoints) > 0 && j.Profile.Protocol == "" {
+		if err := j.awaitCluster(ctx); err != nil {
+			return err
+		}
+	}
+
 	j.chooseDriver(ctx)
 	if err := j.checkDriver(); err != nil {
 		return err
@@ -207,11 +238,7 @@ func (j *Job) installClient(ctx context.Context) (err error) {
 		return nil
 	}
 
-	notice := j.Options.Console.Notice
-	if notice == nil {
-		notice = func(Message) {}
-	}
-	j.client, err = j.driver.Install(ctx, drivers.Options(j.Profile, j.access.Load, nil, nil), notice)
+	j.client, err = j.driver.Install(ctx, drivers.Options(j.Profile, j.access.Load, nil, nil), j.notify)
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/workloads/driver"
@@ -44,6 +45,8 @@ type Options struct {
 	History *History
 	// StartCaughtUp delays the load until the watched groups have caught up. The run does not start if their lag stops falling.
 	StartCaughtUp bool
+	// ClusterWait is how long Prepare waits for an external target that is still starting; by default it does not wait.
+	ClusterWait time.Duration
 
 	// Console connects the runs to a person.
 	Console Console
@@ -75,7 +78,8 @@ type PodFaults struct {
 
 // Console is what an interactive command adds to its runs. Every field is optional.
 type Console struct {
-	// Notice is called outside of runs: when a download of Java jars begins, and with the warnings of PrepareCluster.
+	// Notice is called outside of runs: when a download of Java jars or a wait for the cluster begins, and
+	// with the warnings of PrepareCluster.
 	Notice func(Message)
 	// Confirm is called before a run sends to existing topics of an external target, with a text that says who else will
 	// get the messages. Confirm returns nil if the user consents. If Confirm is nil, such a run is refused.

@@ -147,6 +147,27 @@ func (i *Inspector) Brokers(ctx context.Context, nameServers []string, cluster s
 	return all
 }
 
+// LacksMaster reports whether the first name server that responds knows no master of a cluster, as while the brokers start.
+// It is false if none responds, or if the name server knows only other clusters.
+func (i *Inspector) LacksMaster(ctx context.Context, nameServers []string, cluster string) bool {
+	for _, address := range nameServers {
+		info, err := admin.At(i.client, address).ClusterInfo(ctx)
+		if err != nil {
+			continue
+		}
+
+		brokers, err := brokersOfCluster(&info, cluster)
+		for _, b := range brokers {
+			if b.BrokerAddrs[0] != "" {
+				return false
+			}
+		}
+		return err == nil
+	}
+
+	return false
+}
+
 // BrokersOfTopic is like Brokers, for the brokers in the route of a topic, which every client may query.
 func (i *Inspector) BrokersOfTopic(ctx context.Context, nameServers []string, topic string) map[string]map[int64]string {
 	all := map[string]map[int64]string{}
