@@ -3,9 +3,9 @@
 // A Driver sends each message once, at the time of the call. It reports every outcome as it is, and never retries;
 // if its client does, it reports each attempt (ProducerConfig.Resend).
 // Only Driver itself is mandatory. Everything else is an optional interface that the engine detects: Explainer,
-// ErrorReporter, RoutePoller, BehaviorWatcher and Subprocess on the driver, BufferedProducer and Copier on a producer, Crasher on a
-// consumer, and those listed at Admin. A driver's package also declares a Spec with its Capabilities, which CheckNeeds compares with a
-// plan before anything starts.
+// ErrorReporter, RoutePoller, BehaviorWatcher and Subprocess on the driver, BufferedProducer and Copier on a producer,
+// Crasher on a consumer, and those listed at Admin. A driver's package also declares a Spec with its Capabilities, which
+// CheckNeeds compares with a plan before anything starts.
 //
 // Drivers and producers must be safe for concurrent use.
 //

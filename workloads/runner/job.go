@@ -50,8 +50,8 @@ type Job struct {
 }
 
 // Prepare loads the workload and the profile, and checks that the workload, the profile and the driver are compatible. It
-// starts nothing, but may connect to an external target to learn its protocol, and wait for it. Errors in the input wrap ErrUsage; errors in
-// the workload file also wrap *language.Errors.
+// starts nothing, but may connect to an external target to learn its protocol, and wait for it. Errors in the input wrap
+// ErrUsage; errors in the workload file also wrap *language.Errors.
 //
 // Prepare also installs the driver's client, and may execute it to check its settings. With
 // o.DryRun, it executes nothing that a file or a setting supplies.

@@ -50,7 +50,8 @@
 //   - Memory depends on what is in flight or missing, not on what was sent (SequenceSet). The exception is one bit for each
 //     message of a producer that mixes delayed and other messages, or whose messages are only partly subscribed to.
 //     The notes have a fixed budget (noteStore). A run with faults also dates its messages (losses.go), which takes
-//     32 bytes a second for each producer, a bit for each message and broker, and a little for each one that is held back or fails.
+//     32 bytes a second for each producer, a bit for each message and broker, and a little for each one that is held
+//     back or fails.
 //   - Recording a message does not allocate in the steady state.
 //   - A message counts as lost only on evidence, and never because time has passed; see summarizer.isLost.
 //   - A first delivery is reported once (Config.OnFirst), and is never retracted.

@@ -235,7 +235,12 @@ func newTracer(l *Ledger, start time.Time) *tracer {
 		}
 	}
 
-	return &tracer{Ledger: l, start: start.UnixNano(), counts: map[history.Loss]int64{}, counted: make([]SequenceSet, len(l.accounts))}
+	return &tracer{
+		Ledger:  l,
+		start:   start.UnixNano(),
+		counts:  map[history.Loss]int64{},
+		counted: make([]SequenceSet, len(l.accounts)),
+	}
 }
 
 // addMessage counts a violation of a message, and the message itself if that is its first one.

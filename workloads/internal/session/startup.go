@@ -10,9 +10,9 @@ import (
 
 	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	targets "rmqbench/profiles/target"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/usage"
 )
 
 const startupPollInterval = 250 * time.Millisecond
@@ -66,7 +66,7 @@ func (s Startup) findMissing(ctx context.Context) *missingPart {
 	defer cancel()
 
 	p, err := s.Profile.Locate(ctx)
-	if errors.Is(err, targets.ErrUsage) {
+	if errors.Is(err, usage.Err) {
 		return nil
 	}
 	if err != nil {

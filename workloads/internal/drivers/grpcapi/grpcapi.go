@@ -25,8 +25,7 @@ import (
 
 // Capabilities declares what a driver can do over gRPC.
 func Capabilities(name string) driver.Capabilities {
-	provider := i18n.Sprintf("the driver %s over gRPC", name)
-	return driver.Capabilities{Provider: provider, HandlesBatches: true, Crashes: true, Unsupported: func(f workloads.Feature) i18n.Message {
+	unsupported := func(f workloads.Feature) i18n.Message {
 		why := map[workloads.Feature]i18n.Message{
 			workloads.Requests:      i18n.Sprintf("the gRPC protocol has no replies"),
 			workloads.OneWaySends:   i18n.Sprintf("over gRPC, every send gets a response"),
@@ -41,7 +40,10 @@ func Capabilities(name string) driver.Capabilities {
 		}
 
 		return i18n.Sprintf("%s; use the remoting protocol, through the name servers or a proxy's remoting port", why)
-	}}
+	}
+
+	provider := i18n.Sprintf("the driver %s over gRPC", name)
+	return driver.Capabilities{Provider: provider, HandlesBatches: true, Crashes: true, Unsupported: unsupported}
 }
 
 const (
