@@ -2,9 +2,12 @@ package admin
 
 import (
 	"context"
+	"encoding/binary"
+	"fmt"
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"rmqbench/refbroker/protocol"
 )
@@ -31,6 +34,26 @@ func ParseRuntimeNumber(text string) (float64, bool) {
 func (c Client) Stats(ctx context.Context, name, key string) (protocol.BrokerStatsData, error) {
 	return query[protocol.BrokerStatsData](ctx, c, protocol.CodeViewBrokerStatsData,
 		&protocol.ViewBrokerStatsDataRequestHeader{StatsName: name, StatsKey: key})
+}
+
+// DelayOffsets returns, by delay level, the offset of the next message that the broker is to deliver.
+func (c Client) DelayOffsets(ctx context.Context) (protocol.DelayOffsetTable, error) {
+	return query[protocol.DelayOffsetTable](ctx, c, protocol.CodeGetAllDelayOffset, nil)
+}
+
+// TimerProgress returns two values of the timer's checkpoint: the time before which it has delivered all slots, and the
+// offset of the timer topic below which it has put all messages into slots.
+func (c Client) TimerProgress(ctx context.Context) (readTime time.Time, enqueued int64, err error) {
+	resp, err := c.Do(ctx, protocol.NewRequest(protocol.CodeGetTimerCheckPoint, nil))
+	if err != nil {
+		return readTime, 0, err
+	}
+
+	var checkpoint struct{ ReadTimeMs, LogFlushPos, QueueOffset int64 }
+	if _, err := binary.Decode(resp.Body, binary.BigEndian, &checkpoint); err != nil {
+		return readTime, 0, fmt.Errorf("malformed response body: %w", err)
+	}
+	return time.UnixMilli(checkpoint.ReadTimeMs), checkpoint.QueueOffset, nil
 }
 
 // HAStatus returns the state of replication at a master or slave.

@@ -110,6 +110,30 @@ type TailReader interface {
 	MessagesFrom(ctx context.Context, topic string, from map[Queue]int64, f func(*Received)) error
 }
 
+// HeldReader reads the messages that the brokers are still to deliver. Without it, a delayed message, a transaction, a
+// retry or a message for a POP group that is missing may always be merely late.
+type HeldReader interface {
+	// HeldMessages calls f for every message that the brokers' own progress has not passed. group is the consumer group
+	// for which the message waits, or "" if it is on its way to its topic. f may get further messages, and some twice.
+	// A message that is left out, and is not in its destination afterwards, counts as lost. If a broker does not show
+	// its progress, HeldMessages must therefore return an error.
+	HeldMessages(ctx context.Context, query HeldQuery, f func(group string, m *Received)) error
+}
+
+// HeldQuery says which messages a HeldReader must not leave out.
+type HeldQuery struct {
+	Since  time.Time // they were sent after this time of this machine's clock
+	Topics []string  // to which they were sent
+	Groups []HeldGroup
+}
+
+// HeldGroup is a consumer group whose members have left.
+type HeldGroup struct {
+	Name   string
+	Topics []string
+	Pops   bool
+}
+
 // QueueProber writes to single queues, and reads from them. Without it, the probe after the load tests only whether each
 // broker accepts sends.
 type QueueProber interface {

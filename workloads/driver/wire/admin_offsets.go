@@ -255,6 +255,18 @@ func originalTopic(topic, group string) string {
 func (a *Admin) readQueue(
 	ctx context.Context, group string, q routedQueue, extent protocol.TopicOffset, f func(*driver.Received),
 ) error {
+	var r driver.Received
+	return a.readRecords(ctx, group, q, extent, func(m *protocol.Message) error {
+		fillReceived(&r, m, q.BrokerName)
+		f(&r)
+		return nil
+	})
+}
+
+// readRecords is readQueue for the records as they are stored. It stops at the first error of f.
+func (a *Admin) readRecords(
+	ctx context.Context, group string, q routedQueue, extent protocol.TopicOffset, f func(*protocol.Message) error,
+) error {
 	for at := extent.MinOffset; at < extent.MaxOffset; {
 		header, resp, err := a.pullMessages(ctx, group, q, at, defaultPullBatch)
 		if err != nil {
@@ -264,13 +276,11 @@ func (a *Admin) readQueue(
 			return i18n.Errorf("queue %d: no message at offset %d of %d (%s)", q.QueueID, at, extent.MaxOffset, resp.Remark)
 		}
 
-		var r driver.Received
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-			if m.QueueOffset < extent.MaxOffset {
-				fillReceived(&r, m, q.BrokerName)
-				f(&r)
+			if m.QueueOffset >= extent.MaxOffset {
+				return nil
 			}
-			return nil
+			return f(m)
 		})
 		if err != nil {
 			return i18n.Errorf("queue %d: %w", q.QueueID, err)

@@ -51,6 +51,7 @@ type account struct {
 
 	byPhase         []SequenceSet // the messages that were sent
 	receivedUnacked SequenceSet   // the messages that failedReceived, unknownReceived and visible count
+	held            SequenceSet   // see Held.ForTopic
 	altered         SequenceSet   // the messages that corrupt has counted at least once
 	// receivedByAny has the received messages below maxTracked. The set is maintained only if hasFilter is set, because
 	// subscription.seen then includes messages that were not received.
@@ -93,6 +94,7 @@ type subscription struct {
 	seen           SequenceSet
 	pendingRetries SequenceSet // the handler failed, and nothing has arrived since
 	dead           SequenceSet // found in the dead letter queue
+	passed         SequenceSet // missing, and the brokers' progress has passed them; see held.go
 	copies         multiset    // repeats that count as duplicates unless account.resent explains them
 
 	expected       int64 // acknowledged messages that the filter selects
@@ -126,6 +128,7 @@ type subscription struct {
 	sentAtRewind *int64      // account.nextSequence at the last rewind, which cannot have skipped later messages
 	excused      SequenceSet // outstanding, but skipped by a rewind
 
+	succeeded      SequenceSet   // delivered again, although the handler had not failed on the previous delivery
 	retryAllowed   SequenceSet   // the handler failed, so one retry may arrive
 	furtherRetries map[int64]int // how often the handler failed again before the first retry arrived
 	revived        SequenceSet   // the repeats that the event which ends at revivedUntil has explained

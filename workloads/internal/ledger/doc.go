@@ -33,7 +33,7 @@
 //  6. Missing. An acknowledged message that a subscriber has not received at the end is missing. That alone proves
 //     nothing, because the subscriber may merely be behind.
 //  7. Read back. The coordinator therefore reads the topics after the load, and Ledger.RecordReadBack (readback.go) marks
-//     the messages that are gone from them.
+//     the messages that are gone from them. Messages that a broker may hold back are decided by its progress (held.go).
 //  8. Summed up. Ledger.Finish (summary.go) counts each missing message as skipped by a rewind, as lost, or as left in its
 //     queue (missing.go).
 //

@@ -14,14 +14,14 @@ import (
 
 // The ledger's file (results.LedgerFile) is rewritten during the run, so that it survives a crash of the generator:
 //
-//	8 bytes   "RMQBLDG9"; the digit is the version
+//	8 bytes   "RMQBLDGA"; the last character is the version
 //	…         the state, in the order of the code methods below (see coder)
 //	4 bytes   CRC-32C of all preceding bytes, big-endian
 //
 // The file has what the summarizer needs, and no more: a run cannot be resumed from it. No other version is read.
 const (
 	fileMagicPrefix = "RMQBLDG"
-	fileMagic       = fileMagicPrefix + "9"
+	fileMagic       = fileMagicPrefix + "A"
 )
 
 const maxFileSize = 4 << 30
@@ -192,7 +192,7 @@ func (s *subscription) code(c coder, subscribers []*subscriber) {
 		r.fail(i18n.Errorf("an account refers to an unknown group"))
 	}
 
-	codeSets(c, &s.seen, &s.pendingRetries, &s.dead)
+	codeSets(c, &s.seen, &s.pendingRetries, &s.dead, &s.passed)
 	s.copies.code(c)
 	codeInts(c, &s.expected, &s.received, &s.unacknowledged, &s.duplicated, &s.outOfOrder, &s.retried)
 	codeInts(c, &s.outOfOrderAcrossQueues, &s.orderUnknown)

@@ -112,7 +112,7 @@ func TestDamagedLedgerFiles(t *testing.T) {
 	}{
 		"empty":                {nil, "does not begin"},
 		"other magic":          {[]byte("RMQBXXX2 and more"), "does not begin"},
-		"newer":                {[]byte("RMQBLDGA and more"), "use the rmqbench that wrote it"},
+		"newer":                {[]byte("RMQBLDGZ and more"), "use the rmqbench that wrote it"},
 		"older":                {[]byte("RMQBLDG8 and more"), "use the rmqbench that wrote it"},
 		"torn":                 {whole[:len(whole)-1], "checksum"},
 		"a flipped bit":        {flipped, "checksum"},

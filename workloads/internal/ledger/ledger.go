@@ -270,6 +270,7 @@ func (l *Ledger) MarkShared(group int) {
 	subscriber.hasNoPosition = true
 	subscriber.contiguous = false
 	subscriber.consumption.mayHaveGaps = true
+	l.forEachSubscription(group, func(subscription *subscription) { subscription.passed = SequenceSet{} })
 }
 
 // MarkAway records that the plan kept a group from consuming when the run ended. The messages that the group has not

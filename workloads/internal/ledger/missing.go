@@ -156,15 +156,18 @@ func (s *summarizer) wasFound(message *missingMessage) bool {
 }
 
 // isLost reports whether there is evidence that a missing message will never be delivered. The evidence is that the
-// read-back has proven the message gone, or that the subscriber has moved past a message that was in its queue.
+// read-back has proven the message gone, that the subscriber has moved past a message that was in its queue, or that the
+// brokers' own progress has passed it (held.go).
 func (s *summarizer) isLost(message *missingMessage) bool {
 	subscriber := message.subscriber
 	switch {
 	case !s.isComplete && !s.state.interim:
 		// A generator that died may have received the message.
 		return false
+	case message.subscription.passed.Has(message.sequence):
+		return true
 	case message.awaitsRetry():
-		// A retry comes through another topic, at a time that the broker chooses.
+		// A retry comes through another topic, so neither the read-back nor the group's position decides it.
 		return false
 	case message.isGone():
 		return true

@@ -20,6 +20,9 @@ type ReadBack struct {
 	// shows which messages it must have seen. It is nil if the read has failed.
 	Dispatched []map[string]int64
 
+	// Held is what the brokers held just before a Complete read, or nil if that is not known.
+	Held *Held
+
 	notes notes // of the first altered messages
 }
 
@@ -76,6 +79,9 @@ func (l *Ledger) RecordReadBack(read *ReadBack) {
 	for producer, account := range l.accounts {
 		account.recordAbsent(&read.Found[producer], l.seenUntil(read, account))
 		l.recordVisible(producer, &read.Found[producer])
+		if read.Held != nil {
+			account.recordHeld(read.Held)
+		}
 	}
 
 	for producer := range read.Altered {
@@ -156,7 +162,11 @@ func storedViolation(kind string, producer int, seq int64) results.Violation {
 func (l *Ledger) recordDisappeared(found []SequenceSet) {
 	var examples []results.Observation
 	for producer, account := range l.accounts {
-		for from, to := range account.receivedMessages().Minus(&found[producer]) {
+		// After a failover, the new master may deliver a held message to its topic for the second time.
+		var absent SequenceSet
+		addRanges(&absent, account.receivedMessages().Minus(&found[producer]))
+
+		for from, to := range absent.Minus(&account.held) {
 			account.disappeared.AddRange(from, to)
 
 			for seq := from; seq < to && len(examples) < results.MaxViolationsInFile; seq++ {
@@ -230,13 +240,13 @@ func (l *Ledger) SnapshotAcked() []SequenceSet {
 }
 
 // MayBeHeldBack reports whether the absence of a message from the read-back proves nothing, because it may not have reached
-// its topic yet. A message that a consumer has received had reached it.
+// its topic yet. A message that is gone, or that a consumer has received and that has disappeared, will not reach it.
 func (l *Ledger) MayBeHeldBack(producer int, seq int64) bool {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
 	account := l.accounts[producer]
-	return account.deferred.Has(seq) && !account.disappeared.Has(seq)
+	return account.deferred.Has(seq) && !account.disappeared.Has(seq) && !account.gone.Has(seq)
 }
 
 // Locate returns what the ledger knows about an acknowledged message that is no longer in any queue: whether

@@ -163,6 +163,10 @@ func (l *Ledger) explainRepeat(subscription *subscription, queue *queueState, re
 		subscription.recordHandlerFailure(seq)
 	}
 
+	if !subscription.pendingRetries.Has(seq) {
+		subscription.succeeded.Add(seq)
+	}
+
 	// A second stored copy of the message is not its retry, so a retry is still expected after it.
 	isFromNewOffset := queue != nil && receipt.location.hasOffset() && !offsetSeenBefore
 	isStoredCopy := isFromNewOffset && !receipt.isRetry()

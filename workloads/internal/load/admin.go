@@ -13,6 +13,7 @@ type admin struct {
 	positions   driver.PositionReader
 	rewinder    driver.Rewinder
 	topics      driver.TopicReader
+	held        driver.HeldReader
 	deadLetters driver.DeadLetterReader
 	clocks      driver.ClockReader
 	replication driver.ReplicationReader
@@ -31,6 +32,7 @@ func newAdmin(from driver.Admin) (a admin) {
 	a.positions, _ = from.(driver.PositionReader)
 	a.rewinder, _ = from.(driver.Rewinder)
 	a.topics, _ = from.(driver.TopicReader)
+	a.held, _ = from.(driver.HeldReader)
 	a.deadLetters, _ = from.(driver.DeadLetterReader)
 	a.clocks, _ = from.(driver.ClockReader)
 	a.replication, _ = from.(driver.ReplicationReader)

@@ -63,6 +63,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators collect.Fleet) *coo
 		Layout:    l,
 		Log:       cfg.Log,
 		Topics:    admin.topics,
+		Held:      admin.held,
 		Groups:    admin.groups,
 		Positions: admin.positions,
 		Routes:    admin.routes,

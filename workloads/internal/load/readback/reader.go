@@ -66,6 +66,7 @@ type Config struct {
 	Log    *slog.Logger
 
 	Topics    driver.TopicReader
+	Held      driver.HeldReader
 	Groups    driver.GroupClient // nil unless the run is client-only
 	Positions driver.PositionReader
 	Routes    driver.RouteReader

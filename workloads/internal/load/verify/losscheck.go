@@ -89,6 +89,9 @@ func (c *LossCheck) Run(ctx context.Context, outages []results.Outage) error {
 	}
 
 	read, err := c.ReadTopics(ctx)
+	if err == nil {
+		read = c.addHeld(ctx, read)
+	}
 	if ctx.Err() != nil {
 		c.End.Fail(collect.DescribeInterruption(ctx, c.Clock.Elapsed()))
 		err = generator.ErrStopped
@@ -101,6 +104,32 @@ func (c *LossCheck) Run(ctx context.Context, outages []results.Outage) error {
 		c.attributeMissing(ctx, unplanned, read, err)
 	}
 	return err
+}
+
+// addHeld returns a read-back that also has what the brokers still hold, if a message depends on that and it can be read.
+// Otherwise it returns first. The topics are read again, because they must be read after the brokers' progress.
+func (c *LossCheck) addHeld(ctx context.Context, first *ledger.ReadBack) *ledger.ReadBack {
+	if !first.Complete || !c.Topics.CanReadHeld() || c.Layout.Plan.Search != nil {
+		return first
+	}
+	groups, isNeeded := c.Collector.Ledger.NeedsHeld(first)
+	if !isNeeded {
+		return first
+	}
+
+	var read *ledger.ReadBack
+	held, err := c.Topics.ReadHeld(ctx, groups, c.Clock.Start, c.readLimit())
+	if err == nil {
+		read, err = c.ReadTopics(ctx)
+	}
+	if err != nil {
+		c.Faults.AddNote(i18n.Coded("readBack.heldUnknown",
+			"it is not known whether the brokers still hold the missing messages back: %v", err))
+		return first
+	}
+
+	read.Held = held
+	return read
 }
 
 // unplannedOutages returns the outages of producers that no injected fault explains.
