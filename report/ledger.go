@@ -134,6 +134,8 @@ func ledgerRows(l locale.Language) []ledgerRow {
 		{l.Sprintf("Duplicated"), "duplicated", true, true, l.Sprintf("received again by the same group, without a cause")},
 		{l.Sprintf("Out of order"), "outOfOrder", true, true, l.Sprintf("per key, if the workload requires order")},
 		{l.Sprintf("Not replayed"), "notReplayed", false, true, l.Sprintf("not delivered again after the group was rewound")},
+		{l.Sprintf("Retried too often"), results.KindOverRetried, false, true,
+			l.Sprintf("retried beyond maxReconsume, instead of becoming dead letters")},
 		{l.Sprintf("Early"), "early", false, true, l.Sprintf("delivered before they were due")},
 		{l.Sprintf("Visible"), "visible", false, true, l.Sprintf("rolled back, but received or found in a topic")},
 		{l.Sprintf("Corrupt"), "corrupt", true, true, l.Sprintf("not as they were sent")},
@@ -223,7 +225,7 @@ func uncheckedGroups(all []results.GroupLedger, check string) (names []string) {
 
 // groupCounts are the counts that the ledger has for each consumer group.
 var groupCounts = []string{"received", "lost", "left", "duplicated", "outOfOrder", "retried", "replayed", "redelivered", "copies",
-	"notReplayed", "dead", results.KindGap, results.KindSkippedOffset, results.KindBackwardStep}
+	"notReplayed", "dead", results.KindOverRetried, results.KindGap, results.KindSkippedOffset, results.KindBackwardStep}
 
 // groupLedgerTable shows the ledger by consumer group, omitting optional columns that are all zero.
 func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {

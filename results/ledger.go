@@ -39,6 +39,9 @@ type ConsumerOrder struct {
 	// Gaps counts the sequence numbers that are missing among the messages of other rmqbench runs. Only a run without
 	// producers counts gaps. A send that failed or was rolled back leaves a gap too.
 	Gaps Count `json:"gaps,omitzero"`
+	// OverRetried counts the messages that a broker has retried beyond maxReconsume, instead of making them dead letters.
+	// It is checked for the groups that do not pop, and have had a retry through the broker or a dead letter.
+	OverRetried Count `json:"overRetried,omitzero"`
 }
 
 // Violation kinds of the consistency checks, and their names in thresholds.
@@ -52,6 +55,9 @@ const (
 
 // KindGap is the name of ConsumerOrder.Gaps in thresholds.
 const KindGap = "gaps"
+
+// KindOverRetried is the name of ConsumerOrder.OverRetried in thresholds, and the kind of its violations.
+const KindOverRetried = "overRetried"
 
 // ConsumerOnlyCounts lists the counts that a run without producers has.
 var ConsumerOnlyCounts = []string{"received", KindDuplicated, "redelivered", KindCorrupt, KindGap}
@@ -73,7 +79,7 @@ func (c *Consistency) Count(check string) Count {
 	return c.ConsumerOrder.Count(check)
 }
 
-// Count returns the count of KindSkippedOffset, KindBackwardStep or KindGap.
+// Count returns the count of KindSkippedOffset, KindBackwardStep, KindGap or KindOverRetried.
 func (c *ConsumerOrder) Count(check string) Count {
 	switch check {
 	case KindSkippedOffset:
@@ -82,6 +88,8 @@ func (c *ConsumerOrder) Count(check string) Count {
 		return c.BackwardSteps
 	case KindGap:
 		return c.Gaps
+	case KindOverRetried:
+		return c.OverRetried
 	}
 
 	return Count{}
@@ -106,7 +114,7 @@ func noAnomalies() Consistency {
 		OffsetMismatches: none,
 		OffsetConflicts:  none,
 		Disappeared:      none,
-		ConsumerOrder:    ConsumerOrder{SkippedOffsets: none, BackwardSteps: none, Gaps: none},
+		ConsumerOrder:    ConsumerOrder{SkippedOffsets: none, BackwardSteps: none, Gaps: none, OverRetried: none},
 	}
 }
 
@@ -127,6 +135,7 @@ func (c *ConsumerOrder) combine(o *ConsumerOrder, plus func(a, b Count) Count) {
 	c.SkippedOffsets = plus(c.SkippedOffsets, o.SkippedOffsets)
 	c.BackwardSteps = plus(c.BackwardSteps, o.BackwardSteps)
 	c.Gaps = plus(c.Gaps, o.Gaps)
+	c.OverRetried = plus(c.OverRetried, o.OverRetried)
 }
 
 // Observation is a message at an offset, as an acknowledgement or a delivery showed it.
@@ -163,6 +172,7 @@ const MetricOutOfOrderInQueue = "outOfOrderInQueue"
 // add adds the counts of another run, for the whole run and for each consumer group.
 func (l *Ledger) add(o *Ledger) {
 	addCountFields(l, o)
+	l.TransactionChecks = l.TransactionChecks.plusApplicable(o.TransactionChecks)
 	l.ConsumesOnly = o.ConsumesOnly
 	l.RollbacksPending = l.RollbacksPending || o.RollbacksPending
 	l.Partial = l.Partial || o.Partial
@@ -231,6 +241,10 @@ type Ledger struct {
 
 	// Resent counts the attempts that a client made on its own, after the first attempt of a send had failed.
 	Resent int64 `json:"resent,omitempty"`
+
+	// TransactionChecks counts how often brokers have asked the producers for the state of a transaction. A run without
+	// transactions has no number.
+	TransactionChecks Count `json:"transactionChecks,omitzero"`
 
 	NotReplayed     int64 `json:"notReplayed"`     // after the offset of a rewind, and not delivered again
 	Dead            int64 `json:"dead"`            // in a dead letter queue, after the consumer had failed too often
@@ -495,7 +509,7 @@ func (r *Run) hasMessagesToCheck(group, metric string) bool {
 	switch {
 	case slices.Contains([]string{"sent", "acked", "failed", "unknown", "rolledBack", "resent", "unchecked"}, metric):
 		return true
-	case slices.Contains(ConsistencyChecks, metric), metric == KindGap, slices.Contains(ResultCounts, metric):
+	case slices.Contains(ConsistencyChecks, metric), metric == KindGap, metric == KindOverRetried, slices.Contains(ResultCounts, metric):
 		return true // these have no value otherwise
 	case metric == KindLost:
 		expectsMessages := group == "" || slices.ContainsFunc(groups, func(g GroupLedger) bool { return g.Expected != 0 })

@@ -38,6 +38,7 @@ var MetricTable = []MetricDef{
 	{"redelivered", "", Lower, "Messages redelivered", OnRequest | ByGroup, ofLedger},
 	{"notReplayed", "", Lower, "Messages not replayed", ByGroup | AtEnd, ofLedger},
 	{"dead", "", Lower, "Messages in a dead letter queue", OnRequest | ByGroup | AtEnd, ofLedger},
+	{KindOverRetried, "", Lower, "Messages retried beyond the limit", ByGroup, ofLedger},
 	{"foreign", "", Lower, "Messages not sent by this run", OnRequest | NeedsConsumers, ofLedger},
 	{"early", "", Lower, "Messages delivered early", NeedsConsumers, ofLedger},
 	{"rolledBack", "", Neither, "Messages rolled back", OnRequest, ofLedger},

@@ -87,6 +87,7 @@ func (r *Run) UnknownThresholds() []Threshold {
 // ViolationCounts names the counts of the ledger that are 0 if the target works correctly.
 var ViolationCounts = append([]string{
 	KindLost, KindCorrupt, KindMisrouted, KindOutOfOrder, KindDuplicated, KindNotReplayed, KindEarly, KindVisible, KindGap,
+	KindOverRetried,
 },
 	ConsistencyChecks...)
 

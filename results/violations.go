@@ -32,6 +32,7 @@ const (
 	FieldFlag         = "flag"
 	FieldPriority     = "priority"
 	FieldMessageGroup = "messageGroup"
+	FieldMessageID    = "messageId"
 	FieldProperty     = "property."
 	FieldIdentity     = "identity" // it cannot be read, so nothing shows what was sent
 	FieldTopic        = "topic"

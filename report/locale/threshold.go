@@ -165,6 +165,8 @@ func DescribeCount(l Language, metric, n string) string {
 		return l.Sprintf("A group received %s {message|messages} that it did not subscribe to.", n)
 	case results.KindNotReplayed:
 		return l.Sprintf("%s {message was|messages were} not delivered again after a rewind.", n)
+	case results.KindOverRetried:
+		return l.Sprintf("%s {message was|messages were} retried beyond the limit, instead of becoming dead letters.", n)
 	case results.KindEarly:
 		return l.Sprintf("%s delayed {message|messages} arrived too early.", n)
 	case results.KindVisible:

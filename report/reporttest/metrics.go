@@ -50,6 +50,7 @@ func WithEveryMetric(t *testing.T, profile string, minute int) *results.Record {
 	l.SkippedOffsets = results.Counted(*n)
 	l.BackwardSteps = results.Counted(*n)
 	l.Gaps = results.Counted(*n)
+	l.OverRetried = results.Counted(*n)
 	matches := &results.Matches{Requests: 9, NoResult: 2, SeveralResults: 1}
 	l.Groups = append(l.Groups, results.GroupLedger{Name: "results", Matches: matches})
 	return rec

@@ -52,7 +52,7 @@ type wireTarget struct {
 // wireFeatures lists the driver's features. Each test has its own topics and groups.
 var wireFeatures = map[string]func(*wireTarget){
 	"positions": (*wireTarget).positions, "rewind offline": (*wireTarget).rewindOffline, "clock": (*wireTarget).clock,
-	"group settings": (*wireTarget).groupSettings,
+	"group settings": (*wireTarget).groupSettings, "held messages": (*wireTarget).heldMessages,
 }
 
 // TestWireDriver runs everything that the wire driver can do against refbroker.

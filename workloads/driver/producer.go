@@ -61,6 +61,15 @@ type ProducerConfig struct {
 	// Resend, if not nil, is called when a client that cannot be kept from retrying is about to send a message again,
 	// with the result of the previous attempt. It is called before Done, and must not block.
 	Resend func(*Message, Result)
+	// Checked, if not nil, is called each time that a broker asks this producer for the state of a transaction. It must not block.
+	Checked func()
+}
+
+// ReportCheck calls Checked, if that is set.
+func (c *ProducerConfig) ReportCheck() {
+	if c.Checked != nil {
+		c.Checked()
+	}
 }
 
 // Topics returns the topics that the producer sends to: Topic or, with a TopicCount, Topic-0, Topic-1 and so on. There
@@ -228,6 +237,8 @@ type Result struct {
 	// MessageID is the ID by which the target finds the message, or "". The IDs of a batch are separated by commas.
 	// It is valid only until Done hands the message on or returns.
 	MessageID string
+	// IsUniqueKey says that MessageID is what consumers must get as Received.MessageID, and not an ID made from an offset.
+	IsUniqueKey bool
 
 	// Only a Subprocess sets the following fields.
 	Queued  time.Duration // from the call of Send until the client was called; it counts as the generator's lateness

@@ -11,7 +11,8 @@ import (
 // defaultCounts lists the counts that a default check limits to 0.
 var defaultCounts = slices.Concat(
 	[]string{
-		results.KindLost, results.KindCorrupt, results.KindMisrouted, results.KindVisible, results.KindEarly, results.MetricUnrecovered,
+		results.KindLost, results.KindCorrupt, results.KindMisrouted, results.KindVisible, results.KindEarly, results.KindOverRetried,
+		results.MetricUnrecovered,
 	},
 	results.ConsistencyChecks,
 	[]string{results.MetricFailedEvents},
@@ -135,6 +136,8 @@ func canCount(p *workloads.Plan, metric string) bool {
 		return metric == results.KindCorrupt || metric == results.MetricUnrecovered
 	case metric == results.KindVisible: // the read-back can find such a message without any consumer
 		return p.Uses(workloads.Transactions)
+	case metric == results.KindOverRetried:
+		return limitsRetries(p)
 	case metric == results.KindMisrouted: // also to a group that reads a service's results
 		return len(p.Consumers) > 0
 	case !p.ReceivesOwnMessages():
@@ -182,4 +185,9 @@ func (d *decoder) noteLooserThresholds() {
 				"to loosen that check, write `{threshold: %s, replacesDefault: true}`", quote(t.Text), t.Text))
 		}
 	}
+}
+
+// limitsRetries reports whether a broker may have to apply the maxReconsume of some consumer group.
+func limitsRetries(p *workloads.Plan) bool {
+	return slices.ContainsFunc(p.Consumers, func(c workloads.Consumer) bool { return p.MayFail(&c) && c.Mode != workloads.Pop })
 }

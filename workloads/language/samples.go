@@ -72,6 +72,9 @@ func explainMissing(p *workloads.Plan, t workloads.Threshold) (message, hint i18
 	case concerns("rolledBack", "visible") && !p.Uses(workloads.Transactions):
 		return i18n.Sprintf("%s needs transactions, and no producer group has any", quote(t.Metric)),
 			i18n.Sprintf("write `transaction: {commit: 90%%, rollback: 10%%}` in a producer group, or leave out the threshold")
+	case concerns(results.KindOverRetried) && !limitsRetries(p):
+		return i18n.Sprintf("`overRetried` needs a consumer group that fails messages and does not pop"),
+			i18n.Sprintf("add `fail` to such a group, or leave out the threshold")
 	case concerns("reply") && !p.Uses(workloads.Requests):
 		return i18n.Sprintf("`reply` needs requests, and no producer group sends any"),
 			i18n.Sprintf("write `request: true` in a producer group, or leave out the threshold")

@@ -19,15 +19,27 @@ type tally struct {
 func sumCounts(name string, runs []*results.Run) tally {
 	sum := tally{isKnown: true}
 	for _, run := range runs {
-		count := run.Count("", name)
-		n, isKnown := count.Get()
-
-		sum.n += n
-		sum.wasAttempted = sum.wasAttempted || count.WasAttempted()
-		sum.isKnown = sum.isKnown && isKnown
-		sum.isPartial = sum.isPartial || run.Ledger.Partial
+		sum.add(run, run.Count("", name))
 	}
 	return sum
+}
+
+func sumTransactionChecks(runs []*results.Run) tally {
+	sum := tally{isKnown: true}
+	for _, run := range runs {
+		sum.add(run, run.Ledger.TransactionChecks)
+	}
+	return sum
+}
+
+// add adds a count of a run.
+func (t *tally) add(run *results.Run, count results.Count) {
+	n, isKnown := count.Get()
+
+	t.n += n
+	t.wasAttempted = t.wasAttempted || count.WasAttempted()
+	t.isKnown = t.isKnown && isKnown
+	t.isPartial = t.isPartial || run.Ledger.Partial
 }
 
 func (t tally) hasNumber() bool { return t.isKnown || t.n > 0 }
@@ -78,6 +90,10 @@ func countMessages(l locale.Language, runs ...*results.Run) (counts messageCount
 		counts.sends = append(counts.sends, l.Sprintf("%s dropped before sending", locale.Count(dropped)))
 	} else if failed := sumCounts("failed", runs); failed.isKnown && failed.n+sumCounts("unknown", runs).n == 0 {
 		counts.sends = append(counts.sends, l.Sprintf("%s failed", failed.format(l)))
+	}
+
+	if checks := sumTransactionChecks(runs); checks.hasNumber() {
+		counts.sends = append(counts.sends, l.Sprintf("%s transaction {check|checks}", checks.format(l)))
 	}
 
 	if unacknowledged > 0 && sumCounts("received", runs).n > 0 {
@@ -131,19 +147,20 @@ func nameCount(l locale.Language, run *results.Run, name, n string) string {
 	}
 
 	return map[string]string{
-		"sent":                 l.Sprintf("%s sent", n),
-		"acked":                l.Sprintf("%s acknowledged", n),
-		"failed":               l.Sprintf("%s failed", n),
-		"unknown":              l.Sprintf("%s without a response", n),
-		"rolledBack":           l.Sprintf("%s rolled back", n),
-		"received":             received,
-		"left":                 l.Sprintf("%s not consumed", n),
-		"unchecked":            l.Sprintf("%s not checked", n),
-		"dead":                 l.Sprintf("%s dead {letter|letters}", n),
-		"foreign":              l.Sprintf("%s from other senders", n),
-		results.KindLost:       l.Sprintf("%s lost", n),
-		results.KindCorrupt:    l.Sprintf("%s corrupt", n),
-		results.KindOutOfOrder: l.Sprintf("%s out of order", n),
+		"sent":                  l.Sprintf("%s sent", n),
+		"acked":                 l.Sprintf("%s acknowledged", n),
+		"failed":                l.Sprintf("%s failed", n),
+		"unknown":               l.Sprintf("%s without a response", n),
+		"rolledBack":            l.Sprintf("%s rolled back", n),
+		"received":              received,
+		"left":                  l.Sprintf("%s not consumed", n),
+		"unchecked":             l.Sprintf("%s not checked", n),
+		"dead":                  l.Sprintf("%s dead {letter|letters}", n),
+		"foreign":               l.Sprintf("%s from other senders", n),
+		results.KindLost:        l.Sprintf("%s lost", n),
+		results.KindCorrupt:     l.Sprintf("%s corrupt", n),
+		results.KindOutOfOrder:  l.Sprintf("%s out of order", n),
+		results.KindOverRetried: l.Sprintf("%s retried beyond the limit", n),
 	}[name]
 }
 

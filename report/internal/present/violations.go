@@ -88,6 +88,8 @@ func describeViolation(l locale.Language, v *results.Violation) string {
 		return describeDifference(l, v)
 	case results.KindForeign:
 		return l.Sprintf("Group %s received a message that this run has not sent", group)
+	case results.KindOverRetried:
+		return l.Sprintf("Group %s received a retry of a message that should have become a dead letter", group)
 	case results.KindEarly:
 		if v.DueAt.IsZero() {
 			return l.Sprintf("Group %s received a message before it was due", group)

@@ -72,7 +72,12 @@ func (a *Admin) HeldMessages(ctx context.Context, query driver.HeldQuery, f func
 			return i18n.Errorf("messages of topic %s: %w", q.Topic, err)
 		}
 	}
-	return r.readPopped(ctx)
+	for q, offsets := range r.popped {
+		if err := r.readPopped(ctx, q, offsets); err != nil {
+			return i18n.Errorf("messages of topic %s: %w", q.Topic, err)
+		}
+	}
+	return nil
 }
 
 // mastersOf returns the addresses of all masters by name, or an error if a broker of the topics has none.
@@ -210,11 +215,7 @@ func (r *heldReader) checkVisible(config map[string]string) error {
 // topicsOfGroup returns the topics from which a group is still to get messages. Its dead letters are
 // included, because a message may become one after the caller has read them.
 func (r *heldReader) topicsOfGroup(group driver.HeldGroup, offsets protocol.ConsumerOffsetTable) []heldTopic {
-	add := func(m *protocol.Message, broker string) error {
-		r.report(group.Name, m, broker)
-		return nil
-	}
-
+	add := r.addFor(group.Name)
 	names := append(slices.Clone(group.Topics), protocol.PrefixRetry+group.Name)
 	for _, topic := range group.Topics {
 		if group.Pops {
@@ -340,28 +341,34 @@ func (r *heldReader) addCheckpoint(m *protocol.Message, broker string) error {
 	return nil
 }
 
-// readPopped reports the messages to which the checkpoints refer.
-func (r *heldReader) readPopped(ctx context.Context) error {
-	for q, offsets := range r.popped {
-		slices.Sort(offsets)
-		add := func(m *protocol.Message, broker string) error {
-			if _, isPopped := slices.BinarySearch(offsets, m.QueueOffset); isPopped {
-				r.report(q.group, m, broker)
-			}
-			return nil
+// readPopped reports the messages of a queue to which checkpoints refer.
+func (r *heldReader) readPopped(ctx context.Context, q poppedQueue, offsets []int64) error {
+	queue := heldQueue{routedQueue: routedQueue{q.MessageQueue, r.masters[q.BrokerName]}, add: r.addFor(q.group)}
+
+	// After a crash, a checkpoint may refer to offsets that the queue no longer has.
+	end, err := r.admin.Node(queue.Addr).MaxOffset(ctx, queue.header())
+
+	slices.Sort(offsets)
+	offsets = slices.Compact(offsets)
+	for err == nil && len(offsets) > 0 {
+		consecutive := 1
+		for consecutive < len(offsets) && offsets[consecutive] == offsets[consecutive-1]+1 {
+			consecutive++
 		}
 
-		// After a crash, a checkpoint may refer to offsets that the queue no longer has.
-		queue := heldQueue{routedQueue: routedQueue{q.MessageQueue, r.masters[q.BrokerName]}, from: offsets[0], add: add}
-		end, err := r.admin.Node(queue.Addr).MaxOffset(ctx, queue.header())
-		if err == nil {
-			err = r.readRange(ctx, queue, min(end, slices.Max(offsets)+1))
-		}
-		if err != nil {
-			return i18n.Errorf("messages of topic %s: %w", q.Topic, err)
-		}
+		queue.from = offsets[0]
+		err = r.readRange(ctx, queue, min(end, queue.from+int64(consecutive)))
+		offsets = offsets[consecutive:]
 	}
-	return nil
+	return err
+}
+
+// addFor returns a function that takes the records which a group is still to get.
+func (r *heldReader) addFor(group string) func(*protocol.Message, string) error {
+	return func(m *protocol.Message, broker string) error {
+		r.report(group, m, broker)
+		return nil
+	}
 }
 
 func (r *heldReader) report(group string, m *protocol.Message, broker string) {

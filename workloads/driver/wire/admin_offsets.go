@@ -268,7 +268,9 @@ func (a *Admin) readRecords(
 	ctx context.Context, group string, q routedQueue, extent protocol.TopicOffset, f func(*protocol.Message) error,
 ) error {
 	for at := extent.MinOffset; at < extent.MaxOffset; {
-		header, resp, err := a.pullMessages(ctx, group, q, at, defaultPullBatch)
+		// The size of the pull ends the read, and not the offsets in the records. Those run ahead of the records' places
+		// in the queue if a Java broker has left out some records, as it does when its disk becomes full.
+		header, resp, err := a.pullMessages(ctx, group, q, at, int32(min(defaultPullBatch, extent.MaxOffset-at)))
 		if err != nil {
 			return err
 		}
@@ -276,13 +278,7 @@ func (a *Admin) readRecords(
 			return i18n.Errorf("queue %d: no message at offset %d of %d (%s)", q.QueueID, at, extent.MaxOffset, resp.Remark)
 		}
 
-		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-			if m.QueueOffset >= extent.MaxOffset {
-				return nil
-			}
-			return f(m)
-		})
-		if err != nil {
+		if err := protocol.DecodeMessages(resp.Body, f); err != nil {
 			return i18n.Errorf("queue %d: %w", q.QueueID, err)
 		}
 

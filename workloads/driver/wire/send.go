@@ -72,7 +72,7 @@ func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessage
 		if err := response.Decode(resp.Fields); err == nil {
 			res.Queue = response.QueueID
 			res.Offset = response.QueueOffset
-			res.MessageID = c.messageIDOf(response)
+			res.MessageID, res.IsUniqueKey = c.messageIDOf(response)
 			if c.message.IsDelayed() {
 				res.Offset = -1 // the response has the offset in the delay queue
 			}
@@ -86,15 +86,16 @@ func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessage
 
 // messageIDOf returns the unique key of a message, which brokers from 5.0 on assign and return as its
 // transaction ID. For an older broker or a batch, it returns the offset IDs.
-func (c *sendCall) messageIDOf(response *protocol.SendMessageResponseHeader) string {
-	id := response.MsgID
-	if response.TransactionID != "" && len(c.message.Batch) == 0 {
+func (c *sendCall) messageIDOf(response *protocol.SendMessageResponseHeader) (id string, isUniqueKey bool) {
+	id = response.MsgID
+	isUniqueKey = response.TransactionID != "" && len(c.message.Batch) == 0
+	if isUniqueKey {
 		id = response.TransactionID
 	}
 
 	// The call may finish after the memory of the response has been reused.
 	c.messageID = append(c.messageID[:0], id...)
-	return protocol.UnsafeString(c.messageID)
+	return protocol.UnsafeString(c.messageID), isUniqueKey
 }
 
 func outcomeOfError(err error) driver.Outcome {

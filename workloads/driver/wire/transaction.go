@@ -100,7 +100,12 @@ func (p *producer) onCheckTransaction(r *remoting.Request) {
 	group, _ := protocol.Property(m.Properties, protocol.PropProducerGroup)
 	name, _ := protocol.Property(m.Properties, driver.CheckProperty)
 	action := driver.TxActionNamed(name)
-	if group != p.cfg.Group || transactionFlags[action] == 0 {
+	if group != p.cfg.Group {
+		return
+	}
+
+	p.cfg.ReportCheck()
+	if transactionFlags[action] == 0 {
 		return
 	}
 

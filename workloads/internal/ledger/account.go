@@ -33,6 +33,9 @@ type account struct {
 	resent  multiset // has a message once for each time that the client sent it again
 	resends int64
 
+	transactional bool  // see Producer
+	checks        int64 // of transactions, by brokers
+
 	offsetsCompared         int64
 	mismatched, disappeared SequenceSet // see results.Consistency
 
@@ -45,9 +48,8 @@ type account struct {
 	generator         *generatorState // that runs the producer; nil until a send is reported
 	rings             *topicRings     // of the producer's topic
 
-	transactional bool // see Producer
-	hasFilter     bool // some subscriber has a filter
-	hasDelayed    bool // some subscriber had to wait for a delayed message
+	hasFilter  bool // some subscriber has a filter
+	hasDelayed bool // some subscriber had to wait for a delayed message
 
 	byPhase         []SequenceSet // the messages that were sent
 	receivedUnacked SequenceSet   // the messages that failedReceived, unknownReceived and visible count
@@ -95,6 +97,7 @@ type subscription struct {
 	pendingRetries SequenceSet // the handler failed, and nothing has arrived since
 	dead           SequenceSet // found in the dead letter queue
 	passed         SequenceSet // missing, and the brokers' progress has passed them; see held.go
+	overRetried    SequenceSet // see retrylimit.go
 	copies         multiset    // repeats that count as duplicates unless account.resent explains them
 
 	expected       int64 // acknowledged messages that the filter selects
@@ -133,6 +136,7 @@ type subscription struct {
 	furtherRetries map[int64]int // how often the handler failed again before the first retry arrived
 	revived        SequenceSet   // the repeats that the event which ends at revivedUntil has explained
 	revivedUntil   int64
+	storedRetries  map[int64]int64 // of an orderly group: subscriber.event at each message's last retry from the retry topic
 	released       releaseState
 
 	failures map[int64]failureDate // only with Config.TracesLosses
@@ -148,6 +152,7 @@ func newSubscription(account *account, subscriber *subscriber) subscription {
 		awaitingResult:  map[int64]unresolvedDelivery{},
 		undecided:       map[int64]int64{},
 		furtherRetries:  map[int64]int{},
+		storedRetries:   map[int64]int64{},
 	}
 }
 

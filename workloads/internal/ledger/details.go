@@ -238,7 +238,9 @@ func (d *describer) topicName(topic string, index *int) string {
 
 // findDifference returns what is wrong with a message, if that is known. sent and received may be nil.
 func (d *describer) findDifference(v *results.Violation, sent *sentMessage, received *receivedMessage) payload.Difference {
-	switch {
+	switch otherID := d.notesOf(noteOtherID, v); {
+	case v.Kind == results.KindCorrupt && received == nil && otherID != nil:
+		return payload.Difference{Field: results.FieldMessageID, Sent: v.MessageID, Received: otherID[0].fields().readText()}
 	case v.Kind == results.KindCorrupt && received != nil && sent != nil:
 		return received.compareWith(sent)
 	case v.Kind == results.KindCorrupt && received != nil:

@@ -94,12 +94,14 @@ const (
 	kindSent sendKind = iota
 	kindResent
 	kindFiltered // the subscriber should not receive the messages
+	kindChecked  // a broker has checked count transactions with the producer; the sequence number means nothing
 
 	// These kinds are in stripe.results.
 	kindAcked
 	kindRolledBack
 	kindUnknown
 	kindFailed
+	kindOtherID // the message was delivered with another ID than was acknowledged
 )
 
 // maxEntryCount bounds sendEntry.count, which limits the work that a corrupt entry can cause.
@@ -182,8 +184,9 @@ const (
 	flagMisrouted
 	flagSkipped // by a rewind; set by the ledger
 	flagProcessed
-	flagBeginsCall  // see Processed
-	flagInterrupted // a crash has ended the handler
+	flagBeginsCall         // see Processed
+	flagInterrupted        // a crash has ended the handler
+	flagAttemptBeyondLimit // the count of attempts exceeds Group.MaxReconsume
 )
 
 func (f receiptFlags) has(anyOf receiptFlags) bool { return f&anyOf != 0 }

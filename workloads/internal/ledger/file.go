@@ -146,6 +146,7 @@ func (s *subscriber) code(c coder) {
 	codeBool(c, &s.hasNoPosition)
 	codeBool(c, &s.consumedAll)
 	codeBool(c, &s.away)
+	codeInt(c, &s.maxReconsume)
 
 	codePointers(c, &s.queues, func(queue *queueState) { queue.code(c) })
 	codeInts(c, &s.consumption.received, &s.consumption.identified, &s.consumption.duplicated, &s.consumption.gaps)
@@ -179,7 +180,8 @@ func (a *account) code(c coder, subscribers []*subscriber) {
 	codeSets(c, &a.unsubscribed, &a.deferred, &a.gone, &a.unread)
 
 	a.resent.code(c)
-	codeInts(c, &a.resends, &a.offsetsCompared)
+	codeBool(c, &a.transactional)
+	codeInts(c, &a.resends, &a.checks, &a.offsetsCompared)
 	codeSets(c, &a.mismatched, &a.disappeared)
 
 	a.locations.code(c)
@@ -192,7 +194,7 @@ func (s *subscription) code(c coder, subscribers []*subscriber) {
 		r.fail(i18n.Errorf("an account refers to an unknown group"))
 	}
 
-	codeSets(c, &s.seen, &s.pendingRetries, &s.dead, &s.passed)
+	codeSets(c, &s.seen, &s.pendingRetries, &s.dead, &s.passed, &s.overRetried)
 	s.copies.code(c)
 	codeInts(c, &s.expected, &s.received, &s.unacknowledged, &s.duplicated, &s.outOfOrder, &s.retried)
 	codeInts(c, &s.outOfOrderAcrossQueues, &s.orderUnknown)

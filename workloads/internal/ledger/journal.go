@@ -37,6 +37,7 @@ type Journal struct {
 type journalProducer struct {
 	subscribers []*subscriber // the subscribers of the producer's topic
 	filtering   []*subscriber // the subset that has a filter
+	ids         []idSlot      // nil until an acknowledgement has an ID; guarded by the producer's stripe
 }
 
 type journalStripe struct {
@@ -164,6 +165,15 @@ func (j *Journal) RecordResend(message *driver.Message) {
 	stripe.sends = append(stripe.sends, newSendEntry(kindResent, message))
 }
 
+// RecordCheck records that a broker has asked a producer for the state of a transaction, which any producer of its group
+// may have begun.
+func (j *Journal) RecordCheck(producer int) {
+	stripe := j.lockStripe(producer)
+	defer stripe.Unlock()
+
+	stripe.sends = append(stripe.sends, sendEntry{kind: kindChecked, producer: int32(producer), count: 1, location: noLocation})
+}
+
 // RecordResult records the result of sending a message or a batch. It returns how many deliveries are expected, one for
 // each group and for each member of a broadcast group, and calls Config.OnExpected for each expected delivery.
 // heldUntil is the time until which the broker should hold the message back, in Unix milliseconds, or 0.
@@ -187,6 +197,9 @@ func (j *Journal) RecordResult(message *driver.Message, result *driver.Result, h
 
 	stripe.results = append(stripe.results, entry)
 	stripe.notes.addResult(message, result)
+	if entry.kind == kindAcked {
+		j.compareAckedIDs(stripe, message, result)
+	}
 
 	for _, subscriber := range j.producers[message.Producer].subscribers {
 		for i := range message.Messages() {
@@ -276,6 +289,7 @@ func (j *Journal) addDelivery(
 	subscriber *subscriber, message *driver.Received, id *payload.Identity, flags receiptFlags, at int64,
 ) {
 	flags |= flagRetryTopic.when(message.Retry) | flagReattempted.when(message.Attempt > 0)
+	flags |= flagAttemptBeyondLimit.when(subscriber.maxReconsume > 0 && message.Attempt > subscriber.maxReconsume)
 	flags |= fetchFlags(subscriber, message)
 
 	due, isDelayed := dueTimeOf(id)
@@ -306,6 +320,9 @@ func (j *Journal) addDelivery(
 		previous:      message.Fetch.Previous,
 		gap:           message.Fetch.Gap,
 	})
+	if !flags.has(flagCorrupt|flagForeign|flagRetryTopic|flagInterrupted) && isIndex(id.Producer, j.producers) {
+		j.compareID(stripe, id.Producer, id.Sequence, message.MessageID, idOfDelivery)
+	}
 	stripe.Unlock()
 }
 

@@ -109,6 +109,10 @@ type Group struct {
 	// RetryDelay returns how long a broker holds a message back whose handler has failed a number of times. Only
 	// Config.TracesLosses needs it.
 	RetryDelay func(failures int) time.Duration
+	// MaxReconsume is how often a message may be retried before it becomes a dead letter, or 0 if that is not checked.
+	MaxReconsume int
+	// Orderly means that the members retry a message in place.
+	Orderly bool
 	// MaySkip means that the group may legitimately skip offsets although it neither filters nor pops.
 	MaySkip bool
 	// TimesProcessing means that the group's members call Journal.RecordProcessed.

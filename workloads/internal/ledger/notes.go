@@ -35,6 +35,7 @@ const (
 	noteRequest           // the value by which a group matches results with the message
 	noteDelivery          // of a message that is not as it was sent, or whose send has no note
 	noteStored            // like noteDelivery, for a dead letter or a message of the read-back
+	noteOtherID           // the ID with which a message was delivered, if that is not the acknowledged one
 )
 
 // messageRef is a producer and a sequence number, with their widths in a payload.Identity.

@@ -144,12 +144,15 @@ func (l *Ledger) recordVisible(producer int, found *SequenceSet) {
 // recordAltered counts the stored messages of a producer that are not as they were sent.
 func (l *Ledger) recordAltered(producer int, altered *SequenceSet) {
 	for seq := range eachNumber(altered.Ranges()) {
-		// A delivery may already have shown that the message is corrupt.
-		account := l.accounts[producer]
-		if account.altered.Add(seq) {
-			account.corrupt++
-			l.addViolation(storedViolation(results.KindCorrupt, producer, seq))
-		}
+		l.recordCorruptOnce(l.accounts[producer], seq)
+	}
+}
+
+// recordCorruptOnce counts a corrupt message, unless a delivery has already shown that it is corrupt.
+func (l *Ledger) recordCorruptOnce(account *account, seq int64) {
+	if account.altered.Add(seq) {
+		account.corrupt++
+		l.addViolation(storedViolation(results.KindCorrupt, int(account.producer), seq))
 	}
 }
 

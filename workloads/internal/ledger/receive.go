@@ -52,6 +52,9 @@ func (w *worker) recordDelivery(subscription *subscription, queue *queueState, r
 		if isFirstDelivery || !offsetSeenBefore {
 			queue.recordFirstDelivery(receipt.location.Offset)
 		}
+		if queue.isRetry && !offsetSeenBefore && subscription.subscriber.maxReconsume > 0 {
+			w.checkRetryLimit(subscription, receipt)
+		}
 	}
 
 	isDuplicate := false

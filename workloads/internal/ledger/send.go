@@ -44,6 +44,10 @@ func (l *Ledger) applySendEntry(account *account, entry *sendEntry) {
 			account.resent.add(seq)
 		case kindFiltered:
 			l.subscriptionOf(int(entry.producer), int(entry.subscriber)).filterOut(seq)
+		case kindChecked:
+			account.checks++
+		case kindOtherID:
+			l.recordCorruptOnce(account, seq)
 		case kindRolledBack:
 			l.recordUnacked(account, seq, &account.rolledBack)
 			account.lastRollbackStep = max(account.lastRollbackStep, entry.dueStep)

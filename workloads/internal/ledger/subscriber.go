@@ -36,6 +36,8 @@ type subscriber struct {
 	consumedAll bool
 	// away means that the plan kept the subscriber from consuming when the run ended.
 	away bool
+	// maxReconsume is as in Group.
+	maxReconsume int
 
 	queues      []*queueState
 	consumption consumption // only in a run without producers
@@ -51,6 +53,7 @@ type subscriber struct {
 	queueTable    queueTable[queueState]
 
 	timesProcessing bool // see Group
+	isOrderly       bool // see Group
 
 	heldBack heldBack
 	waits    waitState
@@ -92,6 +95,8 @@ func newSubscriber(group *Group, member int) *subscriber {
 		waits:         waitState{notDue: map[int64][]followedMessage{}},
 
 		timesProcessing: group.TimesProcessing,
+		maxReconsume:    group.MaxReconsume,
+		isOrderly:       group.Orderly,
 	}
 
 	if group.Members > 0 {

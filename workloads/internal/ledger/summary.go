@@ -199,6 +199,10 @@ func (s *summarizer) addAccount(account *account) {
 	s.result.OffsetsCompared += account.offsetsCompared
 	s.mismatches += account.mismatched.Len()
 	s.disappeared += account.disappeared.Len()
+	if account.transactional {
+		checks, _ := s.result.TransactionChecks.Get()
+		s.result.TransactionChecks = results.Counted(checks + account.checks)
+	}
 
 	// A send that has no result at the end will never get one. More results than sends are not subtracted, so that they
 	// remain visible as an imbalance.
@@ -257,6 +261,7 @@ func (s *summarizer) addSubscription(account *account, subscription *subscriptio
 	counts.Reprocessed += subscription.reprocessed
 	counts.Dead += subscription.dead.Len()
 	counts.Unacknowledged += subscription.unacknowledged
+	counts.ConsumerOrder.Add(&results.ConsumerOrder{OverRetried: s.countOverRetried(subscription)})
 
 	s.addMissingMessages(account, subscription)
 }

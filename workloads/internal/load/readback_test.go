@@ -140,3 +140,56 @@ func TestReadBackOfTransactions(t *testing.T) {
 		}
 	}
 }
+
+// delayingBroker has an empty topic. When its progress is read, it delivers message 0, and still holds message 1.
+type delayingBroker struct {
+	trimmedTopic
+	err          error
+	hasDelivered bool
+}
+
+func stamped(seq int64) *driver.Received {
+	body := make([]byte, payload.IdentitySize)
+	payload.Stamp(body, payload.Identity{Run: 1, Sequence: seq})
+	return &driver.Received{Broker: "b", Body: body}
+}
+
+func (a *delayingBroker) Messages(_ context.Context, _ string, f func(*driver.Received)) error {
+	if a.hasDelivered {
+		f(stamped(0))
+	}
+	return nil
+}
+
+func (a *delayingBroker) HeldMessages(_ context.Context, _ driver.HeldQuery, f func(string, *driver.Received)) error {
+	a.hasDelivered = true
+	f("", stamped(1))
+	return a.err
+}
+
+// TestTopicsAreReadAfterProgress: of three delayed messages, only the one that is neither delivered nor held is lost.
+func TestTopicsAreReadAfterProgress(t *testing.T) {
+	t.Parallel()
+
+	for heldErr, wantLost := range map[error]int64{nil: 1, errors.New("no progress"): 0} {
+		cfg := configOf(newTarget(), simplePlan(1, time.Second))
+		cfg.Admin = &delayingBroker{err: heldErr}
+		co := idleCoordinator(t, cfg)
+		co.layout.Run = 1
+		l := ledger.New(co.layout.LedgerConfig())
+		j := ledger.NewJournal(co.layout.LedgerConfig())
+		co.collector.Ledger = l
+
+		for seq := range int64(3) {
+			m := &driver.Message{Sequence: seq, DelayLevel: 1}
+			j.RecordSend(m)
+			j.RecordResult(m, &driver.Result{Broker: "b", Offset: -1}, 0)
+		}
+
+		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
+		must(t, co.newLossCheck().Run(t.Context(), nil))
+		if got := l.Finish([]bool{false}); got.Lost != wantLost || got.Left != 3-wantLost {
+			t.Errorf("error %v: %d lost and %d left, want %d lost", heldErr, got.Lost, got.Left, wantLost)
+		}
+	}
+}

@@ -23,7 +23,7 @@ producers:
   delayed: {topic: b, delay: 5s}
   paying: {topic: c, transaction: {commit: 90%, rollback: 10%}}
 consumers:
-  orders: {topic: a, mode: orderly}
+  orders: {topic: a, mode: orderly, fail: {share: 1%}}
 watch:
   shipping: {topic: a}
 phases:

@@ -137,9 +137,10 @@ func resultOf(res *primitive.SendResult, err error) driver.Result {
 		return resultOfError(err)
 	}
 
-	out := driver.Result{Offset: res.QueueOffset, MessageID: res.MsgID}
+	out := driver.Result{Offset: res.QueueOffset, MessageID: res.MsgID, IsUniqueKey: res.MsgID != res.OffsetMsgID}
 	if isBatch := strings.Contains(res.OffsetMsgID, ","); isBatch { // the client gives its messages no unique keys
 		out.MessageID = res.OffsetMsgID
+		out.IsUniqueKey = false
 	}
 	if q := res.MessageQueue; q != nil {
 		out.Broker = q.BrokerName

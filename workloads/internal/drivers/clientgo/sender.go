@@ -30,7 +30,7 @@ func newSender(cfg *driver.ProducerConfig, opts ...client.Option) (sender, error
 	case cfg.Transaction && cfg.Request:
 		return nil, i18n.Errorf("a message cannot be both a request and part of a transaction")
 	case cfg.Transaction:
-		return newTransactionSender(opts...)
+		return newTransactionSender(cfg, opts...)
 	}
 
 	p, err := client.NewDefaultProducer(opts...)
@@ -183,6 +183,7 @@ var states = map[driver.TxAction]primitive.LocalTransactionState{
 
 // listener implements the client's transaction listener.
 type listener struct {
+	cfg     driver.ProducerConfig
 	pending sync.Map // half messages that are being sent: *primitive.Message → driver.TxAction
 }
 
@@ -195,6 +196,7 @@ func (l *listener) ExecuteLocalTransaction(m *primitive.Message) primitive.Local
 
 // CheckLocalTransaction is called by the client when the broker checks a transaction.
 func (l *listener) CheckLocalTransaction(m *primitive.MessageExt) primitive.LocalTransactionState {
+	l.cfg.ReportCheck()
 	return states[driver.TxActionNamed(m.GetProperty(driver.CheckProperty))]
 }
 
@@ -210,8 +212,8 @@ type halfClient interface {
 	Shutdown() error
 }
 
-func newTransactionSender(opts ...client.Option) (sender, error) {
-	t := &transactionSender{listener: &listener{}}
+func newTransactionSender(cfg *driver.ProducerConfig, opts ...client.Option) (sender, error) {
+	t := &transactionSender{listener: &listener{cfg: *cfg}}
 	p, err := client.NewTransactionProducer(t.listener, opts...)
 	if err == nil {
 		err = p.Start()

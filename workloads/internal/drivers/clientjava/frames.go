@@ -34,6 +34,7 @@ const (
 	frameReady                                            // the ID of a consumer
 	frameDelivery                                         // see jvm.routeDelivery
 	frameRequestError                                     // a request code and an outcome
+	frameChecked                                          // the ID of a producer with which a broker has checked a transaction
 )
 
 const lengthSize = 4

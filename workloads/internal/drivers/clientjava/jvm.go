@@ -303,6 +303,10 @@ func (j *jvm) handleFrame(t frameType, fields *decoder, now time.Duration) {
 		if p := j.producers.get(fields.getInt()); p != nil {
 			p.handleResult(fields)
 		}
+	case frameChecked:
+		if p := j.producers.get(fields.getInt()); p != nil {
+			p.cfg.ReportCheck()
+		}
 	case frameReady:
 		if c := j.consumers.get(fields.getInt()); c != nil {
 			close(c.ready)

@@ -57,6 +57,7 @@ func decodeOutcome(frame *decoder, isGRPC bool) driver.Result {
 	result.Queue = frame.getInt()
 	result.Offset = frame.getLong()
 	result.MessageID = frame.getString()
+	result.IsUniqueKey = result.MessageID != ""
 	return result
 }
 

@@ -263,6 +263,7 @@ func (c *call) finish(err error) {
 	p := c.producer
 	r := grpcapi.ResultOf(err)
 	r.MessageID = strings.TrimSuffix(unsafe.String(unsafe.SliceData(c.messageIDs), len(c.messageIDs)), ",")
+	r.IsUniqueKey = true
 	if c.ending && err != nil && !r.Outcome.Unknown() { // a transaction check decides its fate
 		r.Outcome = driver.Broken
 	}
@@ -278,6 +279,10 @@ func (c *call) finish(err error) {
 // there, as in the messages of others, it does not respond.
 func (p *producer) checkTransaction(s *grpcapi.Session, command *v2.TelemetryCommand) {
 	check := command.GetRecoverOrphanedTransactionCommand()
+	if check != nil {
+		p.cfg.ReportCheck()
+	}
+
 	m := check.GetMessage()
 	decision, decided := resolutions[driver.TxActionNamed(m.GetUserProperties()[driver.CheckProperty])]
 	if !decided {

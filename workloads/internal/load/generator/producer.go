@@ -67,6 +67,7 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 		Stagger:      random.Stagger(number),
 		DelayLevels:  levels,
 		Resend:       i.handleResend,
+		Checked:      func() { s.records.journal.RecordCheck(number) },
 		MaxSend:      spec.LargestSend(),
 		Compression:  spec.Compression,
 		CompressFrom: spec.CompressFrom,

@@ -1,6 +1,7 @@
 package layout
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -125,6 +126,11 @@ func (l *Layout) ledgerGroups() []ledger.Group {
 		}
 		if c.Broadcast {
 			g.Members = max(1, c.Members)
+		}
+
+		if l.Plan.MayFail(c) && !l.Pops(c) && !c.Broadcast {
+			g.MaxReconsume = cmp.Or(c.MaxReconsume, workloads.DefaultMaxReconsume)
+			g.Orderly = c.Mode == workloads.Orderly
 		}
 
 		g.MaySkip = c.Broadcast && c.FromLast // a member that replaces another has no offsets, and starts at the end

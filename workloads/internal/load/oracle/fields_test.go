@@ -38,6 +38,8 @@ var exemptions = func() map[string]string {
 	add("the model has no application, and the package lag checks it against one", "phases.groups.", "watched members offsets")
 	add("the model has no application, and test/service checks it against real ones", "",
 		"watched phases.observed phases.groups.failures phases.groups.trend.maxWaitMillis")
+	add("the model decides its transactions without asking a producer, and test/drivers has real checks", "",
+		"ledger.transactionChecks")
 	add("it is an estimate, which the package lag checks against known curves", "phases.groups.", "trend.growth overload")
 	add("the model's runs are not searches, and the package search checks them against known limits", "", "search")
 	add("it is prose", "", "verdict.reasons thresholds.actual.code thresholds.actual.args thresholds.advice events.result "+

@@ -17,7 +17,7 @@ var resultsFromBestToWorst = []string{"PASS", "INCONCLUSIVE", "INVALID", "INCOMP
 // anomalyCounts names the counts of the ledger that accuse the target. outOfOrder is not among them, because concurrent
 // handlers and rewinds change the order too.
 var anomalyCounts = strings.Fields(
-	"lost corrupt misrouted disappeared duplicated notReplayed early visible gaps " +
+	"lost corrupt misrouted disappeared duplicated notReplayed early visible gaps overRetried " +
 		"offsetMismatches offsetConflicts skippedOffsets backwardSteps")
 
 // properties checks one run.

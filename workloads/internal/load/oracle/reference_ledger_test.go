@@ -48,6 +48,7 @@ func (r *reference) checkLedger() {
 		r.checkLosses(g, c, where(own, r.isFirst))
 		r.checkRepeats(g, where(own, func(d receipt) bool { return d.message != nil && !r.isFirst(d) }))
 		r.checkReplays(g, c)
+		g.equalIfChecked("overRetried", g.values["overRetried"] != nil, 0) // the model keeps to maxReconsume
 		r.checkHandlers(g, c)
 		r.checkKeyOrder(g, c, where(own, r.isFirst))
 		r.checkFetchOrder(g, c, where(own, func(d receipt) bool { return d.attempt == 0 }))
@@ -64,7 +65,7 @@ func (r *reference) checkLedger() {
 
 	n.equal("lost", n.count("lostUnsubscribed")+sum(n.list("groups"), func(g node) int { return g.count("lost") }))
 
-	for _, name := range []string{"skippedOffsets", "backwardSteps"} {
+	for _, name := range []string{"skippedOffsets", "backwardSteps", "overRetried"} {
 		checked := where(n.list("groups"), func(g node) bool { return g.values[name] != nil })
 		n.equalIfChecked(name, checked != nil, sum(checked, func(g node) int { return g.count(name) }))
 	}
@@ -163,7 +164,7 @@ func (r *reference) isMeasured(n node, name string) bool {
 	case n.values[name] == nil && !n.isTally(name):
 		return false
 	case n.count(name) > 0 || slices.Contains([]string{"sent", "failed", "unknown"}, name) ||
-		slices.Contains(consistencyChecks, name):
+		slices.Contains(consistencyChecks, name) || name == "overRetried":
 		return true
 	case r.lacksReadBack(n, name):
 		return false
@@ -245,7 +246,7 @@ func (r *reference) checkLosses(n node, c *consumerGroup, firsts []receipt) {
 	n.equal("skipped", count(missing, isSkipped))
 	missing = slices.DeleteFunc(missing, isSkipped)
 
-	// A retry that has not come may only be late, so it is never lost.
+	// The model does not show its progress, so a retry that has not come may only be late, and is never lost.
 	isDestroyed := func(c claim) bool { return r.fates[c] == "destroyed" || r.isSkipped(c) }
 	isProven := func(one claim) bool {
 		return r.isProvenGone(one.message) || (r.hasPassedAll(c) && isDestroyed(one) && one.copies > 0 && !one.isDeferred())

@@ -40,7 +40,7 @@ func (r *reference) allThresholds() []threshold {
 	}
 
 	ledger := r.run.child("ledger")
-	for _, metric := range append([]string{"lost", "corrupt", "misrouted", "visible", "early"}, consistencyChecks...) {
+	for _, metric := range append([]string{"lost", "corrupt", "misrouted", "visible", "early", "overRetried"}, consistencyChecks...) {
 		mayBeLost := metric == "lost" && unaccounted(ledger) > 0 && !r.isBlind() && some(r.sent, r.isAcked)
 		mayBeVisible := metric == "visible" && ledger.flag("rollbacksPending")
 		add(threshold{metric: metric, cmp: "=="}, r.isMeasured(ledger, metric) || mayBeLost || mayBeVisible)

@@ -27,6 +27,7 @@ final class Frame {
     static final byte READY = 12;
     static final byte DELIVERY = 13;
     static final byte REQUEST_ERROR = 14;
+    static final byte CHECKED = 15;
 
     private Frame() {
     }

@@ -40,16 +40,18 @@ final class GrpcProducer implements Adapter.Producer {
     private final Map<Object, Send> sends = new ConcurrentHashMap<>();
     private final List<String> topics;
     private final Link link;
+    private final int id;
     private final Producer producer;
 
     GrpcProducer(ClientSpec spec, Link link) throws Exception {
         this.topics = spec.topics;
         this.link = link;
+        this.id = spec.id;
 
         Options options = new Options();
         ClientConfiguration configuration = GrpcLibrary.configure(options, spec);
         producer = ObservedProducer.start(configuration, new HashSet<>(topics), options.maxAttempts,
-            GrpcProducer::checkTransaction, this::beginAttempt, this::failAttempt);
+            this::checkTransaction, this::beginAttempt, this::failAttempt);
     }
 
     @Override
@@ -141,7 +143,8 @@ final class GrpcProducer implements Adapter.Producer {
         }
     }
 
-    private static TransactionResolution checkTransaction(MessageView message) {
+    private TransactionResolution checkTransaction(MessageView message) {
+        link.write(new Frame.Output(Frame.CHECKED).putInt(id));
         String check = message.getProperties().get(Send.CHECK_PROPERTY);
         if ("commit".equals(check)) {
             return TransactionResolution.COMMIT;

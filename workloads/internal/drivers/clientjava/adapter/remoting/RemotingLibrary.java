@@ -35,7 +35,7 @@ public final class RemotingLibrary implements Adapter.Library {
 
     @Override
     public Adapter.Producer startProducer(ClientSpec spec) throws Exception {
-        return new RemotingProducer(spec, new RequestHook(newSigner(spec), link));
+        return new RemotingProducer(spec, new RequestHook(newSigner(spec), link), link);
     }
 
     @Override

@@ -42,11 +42,15 @@ final class RemotingProducer implements Adapter.Producer, SendMessageHook, Trans
     private final DefaultMQProducer producer;
     private final List<String> topics;
     private final RequestHook requests;
+    private final Link link;
+    private final int id;
 
     @SuppressWarnings("deprecation") // there is no other way to register a hook
-    RemotingProducer(ClientSpec spec, RequestHook requests) throws Exception {
+    RemotingProducer(ClientSpec spec, RequestHook requests, Link link) throws Exception {
         this.topics = spec.topics;
         this.requests = requests;
+        this.link = link;
+        this.id = spec.id;
 
         if (spec.kind == ClientSpec.Kind.TRANSACTION_PRODUCER) {
             TransactionMQProducer transactional = new TransactionMQProducer(spec.group, requests);
@@ -215,6 +219,7 @@ final class RemotingProducer implements Adapter.Producer, SendMessageHook, Trans
 
     @Override
     public LocalTransactionState checkLocalTransaction(MessageExt message) {
+        link.write(new Frame.Output(Frame.CHECKED).putInt(id));
         String check = message.getProperty(Send.CHECK_PROPERTY);
         return decide("commit".equals(check), "rollback".equals(check));
     }
