@@ -88,11 +88,12 @@ func (h *HistoryLog) reviewOutages(now time.Duration, l *ledger.Ledger) []result
 	return events
 }
 
-// HasOngoingOutage reports whether clients are waiting. A producer that still sends has a result within
-// its timeout, and reports it within history.UpdateInterval.
-func (h *HistoryLog) HasOngoingOutage() bool {
+// HasOngoingOutage reports whether some of the clients, results.Producers or results.Consumers, are waiting. A producer that
+// still sends has a result within its timeout, and reports it within history.UpdateInterval.
+func (h *HistoryLog) HasOngoingOutage(clients ...string) bool {
 	return slices.ContainsFunc(h.recent, func(o results.Outage) bool {
 		_, toMillis := o.Extent()
-		return o.Open && toMillis >= (h.knownUntil-h.sendTimeout-2*history.UpdateInterval).Milliseconds()
+		return o.Open && slices.Contains(clients, o.Clients) &&
+			toMillis >= (h.knownUntil-h.sendTimeout-2*history.UpdateInterval).Milliseconds()
 	})
 }

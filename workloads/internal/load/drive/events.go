@@ -115,6 +115,7 @@ func (s *Scheduler) runSequence(ctx context.Context, phase int) {
 		switch {
 		case ev.Fault != nil:
 			_ = s.Faults.runUntilHealthy(ctx, at, ev.Fault, uint64(phase)<<32|uint64(i)) // the event or the FaultLog has the error
+			s.Faults.awaitProducers()
 			over = s.Clock.Elapsed()
 		case ev.RollingRestart != nil:
 			s.Restarts.run(ctx, ev.RollingRestart)

@@ -402,9 +402,24 @@ func (r *FaultRunner) awaitRecovery(watch *failover.Watch) {
 }
 
 // areClientsStalled reports whether the workload's clients or the probes of a fault are not being served.
-func (r *FaultRunner) areClientsStalled(watch *failover.Watch) (stalled bool) {
-	r.Collector.View(func(*accounting.Aggregator) { stalled = r.Collector.History.HasOngoingOutage() })
-	return stalled || watch.ProbesStalled()
+func (r *FaultRunner) areClientsStalled(watch *failover.Watch) bool {
+	return r.hasOutage(results.Producers, results.Consumers) || watch.ProbesStalled()
+}
+
+func (r *FaultRunner) hasOutage(clients ...string) (isOngoing bool) {
+	r.Collector.View(func(*accounting.Aggregator) { isOngoing = r.Collector.History.HasOngoingOutage(clients...) })
+	return isOngoing
+}
+
+// awaitProducers waits until the producers are served again, so that the next fault meets a load. It gives up after
+// failoverReadyTimeout, because the checks judge a long outage. Consumers are not awaited: locks can hold them up for longer.
+func (r *FaultRunner) awaitProducers() {
+	deadline := r.Clock.Elapsed() + failoverReadyTimeout
+	for r.hasOutage(results.Producers) && r.Clock.Elapsed() < deadline {
+		if !r.Clock.WaitUntil(r.Clock.Elapsed() + rolesPollInterval) {
+			return
+		}
+	}
 }
 
 // NewFaultMonitor returns the monitor of a run. prober may be nil.
