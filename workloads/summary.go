@@ -573,7 +573,7 @@ func describeFault(f *faults.Fault) i18n.Message {
 	case faults.Loss:
 		return i18n.Sprintf("the network %s loses %s of the packets for %s", link, format.Percent(f.Share), f.For)
 	case faults.FullDisk:
-		return i18n.Sprintf("the disk of %s is full for %s", f.Target, f.For)
+		return i18n.Sprintf("the disk of %s is %s full for %s", f.Target, format.Percent(cmp.Or(f.Share, 1)), f.For)
 	case faults.SlowDisk:
 		return i18n.Sprintf("each disk sync of %s takes %s longer for %s", f.Target, f.By, f.For)
 	}

@@ -227,7 +227,7 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 	flags.StringVar(&f.way, "way", "",
 		"direction to impair, `WAY`: out (what the node sends) or in (what it receives); default both")
 	flags.DurationVar(&f.by, "by", 0, "`TIME` that delay and slowDisk add, for example 50ms")
-	flags.StringVar(&f.share, "share", "", "`PERCENT` of the packets that loss drops, for example 5%")
+	flags.StringVar(&f.share, "share", "", "`PERCENT` of the packets that loss drops, or of the disk that fullDisk fills")
 	flags.StringVar(&f.files, "files", "", "`PATTERN` in the node's data directory for corrupt (default the commit log)")
 	flags.StringVar(&f.damage, "damage", "",
 		"`KIND` of damage that corrupt does to each file: bitflip (default), truncate or delete")

@@ -24,7 +24,7 @@ type Fault struct {
 	Peers []string      `json:"peers,omitempty"` // links: the other ends, each a Target or Clients; empty: all
 	Way   string        `json:"way,omitempty"`   // links: Both, Out or In
 	By    time.Duration `json:"by,omitempty"`    // Delay: of all data; SlowDisk: of each call that waits for the disk
-	Share float64       `json:"share,omitempty"` // Loss: of the packets, 0 to 1
+	Share float64       `json:"share,omitempty"` // 0 to 1. Loss: of the packets; FullDisk: of the disk, where 0 means all
 
 	// Files is a pattern for the files or directories that Corrupt damages, relative to the node's data directory and
 	// in the syntax of path.Match; empty: the commit log.
@@ -100,7 +100,7 @@ const (
 	Delay     Action = "delay"     // all data arrives By later
 	Loss      Action = "loss"      // Share of the packets are lost; TCP sends them again
 
-	FullDisk Action = "fullDisk" // the node's disk has no free space
+	FullDisk Action = "fullDisk" // Share of the node's disk is in use
 	SlowDisk Action = "slowDisk" // each call that waits for the disk takes By longer
 
 	Start Action = "start" // ends kill, stop and power-cut, and starts a node that has crashed

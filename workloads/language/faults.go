@@ -132,8 +132,10 @@ func (d *decoder) readSeverity(o *object, fault *faults.Fault) {
 	}
 
 	switch {
+	case fault.Action == faults.FullDisk:
+		fault.Share = o.quantity("share", shares, 0, 0.01, 1)
 	case o.has("share") && fault.Action != faults.Loss:
-		o.reject("share", i18n.Sprintf("`share` has no meaning for `%s`", fault.Action), i18n.Sprintf("it applies to `loss`"))
+		o.reject("share", i18n.Sprintf("`share` has no meaning for `%s`", fault.Action), i18n.Sprintf("it applies to `loss` and `fullDisk`"))
 	case fault.Action == faults.Loss &&
 		o.required("share", i18n.Sprintf("for example `fault: {loss: broker-a, share: 5%%, for: 10s}`")) != nil:
 		fault.Share = o.quantity("share", shares, 0, 0, 1)

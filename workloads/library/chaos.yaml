@@ -6,7 +6,8 @@
 #   rmqbench run chaos.yaml --driver wire --profile production.yaml --set java.version=5.5.1
 #
 # The run leaves out what the cluster, the driver or the machine does not support, and says so. Each fault waits
-# until the cluster has recovered from the previous one. The seed decides their order, their times and their nodes.
+# until the cluster has recovered from the previous one. The seed decides their times, their nodes, and the order
+# of the crashes.
 #
 # The workload sets no broker setting of its own, and fails only for what your settings promise. A loss that they
 # permit, as ASYNC_FLUSH does in a power cut, is reported as their price.
@@ -74,24 +75,30 @@ consumers:
     fail: {share: 5%, attempts: 1}
 
 phases:
-  faults:
+  # The disk comes last, because a Java broker first looks at its disk a minute after its start, and then every 10 s.
+  interruptions:
+    arrivals:
+      {plain: 30/s, batched: 10/s, compressed: 1/s, ordered: 10/s, delayed: 40/s, timed: 10/s, transactional: 10/s,
+       queued: 20/s, prioritized: 2/s, oneWay: 1/s, requests: 1/s}
+    sequence:
+      - {after: 10s, crash: {group: orderly, for: 3s}}
+      - {after: 5s, crash: {group: pop, members: 2, for: 3s}}
+      - {after: {distribution: uniform, from: 3s, to: 8s}, fault: {slowDisk: any master, by: 200ms, for: 5s}}
+      - {after: {distribution: uniform, from: 3s, to: 8s}, fault: {freeze: any master, for: 12s}}
+      - {after: {distribution: uniform, from: 3s, to: 8s}, fault: {fullDisk: any master, share: 95%, for: 25s}}
+  crashes:
     arrivals:
       {plain: 30/s, batched: 10/s, compressed: 1/s, ordered: 10/s, delayed: 40/s, timed: 10/s, transactional: 10/s,
        queued: 20/s, prioritized: 2/s, oneWay: 1/s, requests: 1/s}
     order: random
     sequence:
-      - {after: 12s, times: "${rounds}", fault: {restart: any master}}
-      - {after: 12s, times: "${rounds}", fault: {kill: any master, for: 2s}}
-      - {after: 12s, times: "${rounds}", fault: {power-cut: all brokers, for: 1s}}
-      - {after: 5s, times: "${rounds}", fault: {freeze: any master, for: 12s}}
+      - {after: {distribution: uniform, from: 8s, to: 16s}, times: "${rounds}", fault: {restart: any master}}
+      - {after: {distribution: uniform, from: 8s, to: 16s}, times: "${rounds}", fault: {kill: any master, for: 2s}}
+      - {after: {distribution: uniform, from: 8s, to: 16s}, times: "${rounds}", fault: {power-cut: all brokers, for: 1s}}
       - {after: 5s, times: "${rounds}", fault: {partition: any master, for: 12s}}
-      - {after: 5s, times: "${rounds}", fault: {slowDisk: any master, by: 200ms, for: 8s}}
-      - {after: 5s, times: "${rounds}", fault: {fullDisk: any master, for: 20s}}
       - {after: 5s, times: "${rounds}", fault: {kill: any slave, for: 2s}}
       - {after: 5s, times: "${rounds}", fault: {kill: controller leader, for: 2s}}
       - {after: 2s, times: "${rounds}", crash: {group: push, for: 3s}}
-      - {after: 2s, times: "${rounds}", crash: {group: orderly, for: 3s}}
-      - {after: 2s, times: "${rounds}", crash: {group: pop, members: 2, for: 3s}}
       - {after: 2s, times: "${rounds}", rewind: {group: pull, back: 10s}}
   recovery:
     duration: 15s
@@ -102,7 +109,7 @@ phases:
   drain: {duration: 150s}
 
 thresholds:
-  - {threshold: faults.send.errorRate <= 100%, replacesDefault: true}     # no setting promises that a send succeeds
+  - {threshold: send.errorRate < 100%, replacesDefault: true}     # no setting promises that a send succeeds
   - duplicated == 0                   # repeats that no fault, retry or rewind explains
   - outOfOrderInQueue == 0
   - outage.consumers.max <= 3m        # a stall; a crashed member alone keeps its queues locked for over a minute

@@ -144,13 +144,24 @@ func (d *privateDisk) remount() error {
 	return d.mount()
 }
 
-// allocateFreeSpace creates a file that takes all free space of its file system, without writing.
-func allocateFreeSpace(file string) error {
+// allocateFreeSpace creates a file, without writing it, after which a share of its file system is in use, as df computes it.
+func allocateFreeSpace(file string, share float64) error {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
+	if share < 1 {
+		var disk unix.Statfs_t
+		if err := unix.Fstatfs(int(f.Fd()), &disk); err != nil {
+			return err
+		}
+
+		used := float64(disk.Blocks - disk.Bfree)
+		missingBlocks := share*(used+float64(disk.Bavail)) - used
+		return unix.Fallocate(int(f.Fd()), 0, 0, max(1, int64(missingBlocks))*disk.Bsize)
+	}
 
 	var at int64
 	for size := int64(diskSize); size >= 4096; {

@@ -6,6 +6,7 @@
 package chaos
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -91,20 +92,20 @@ func (s *Sandbox) InjectDiskFault(f faults.Fault) (undo func() error, err error)
 			return nil
 		}, nil
 	case s != nil && f.Action == faults.FullDisk && s.opt.DiskDir != "":
-		return s.fillDisk()
+		return s.fillDisk(cmp.Or(f.Share, 1))
 	}
 
 	return nil, i18n.Errorf("its disk was not prepared for this fault: use `cluster up --disks` (only brokers have disk faults)")
 }
 
-func (s *Sandbox) fillDisk() (undo func() error, err error) {
+func (s *Sandbox) fillDisk(share float64) (undo func() error, err error) {
 	ballast := filepath.Join(s.opt.DiskDir, "ballast")
 	undo = func() (err error) {
 		s.Do(func() { err = os.Remove(ballast) })
 		return err
 	}
 
-	s.Do(func() { err = allocateFreeSpace(ballast) })
+	s.Do(func() { err = allocateFreeSpace(ballast, share) })
 
 	switch {
 	case errors.Is(err, fs.ErrExist):

@@ -36,6 +36,6 @@ func (*privateDisk) shutDown() error { return errNeedsLinux }
 func (*privateDisk) remount() error  { return errNeedsLinux }
 func (*privateDisk) close() error    { return errNeedsLinux }
 
-func allocateFreeSpace(string) error { return errNeedsLinux }
+func allocateFreeSpace(string, float64) error { return errNeedsLinux }
 
 func setPacketLoss(syscall.Conn, float64) {}
