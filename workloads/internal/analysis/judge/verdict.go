@@ -400,8 +400,8 @@ func (r *review) adviseOnLoss(named string) i18n.Message {
 		return r.adviseOnReadBack()
 	case r.Expired:
 		return i18n.Coded("advice.retention", "let the brokers keep the messages until the run has ended")
-	case failure != nil && !r.hadFaults():
-		// After a fault, the next heartbeat of the consumers would end their errors.
+	case failure != nil && !r.hadFaults() && !r.Plan.Uses(workloads.ConsumerCrashes):
+		// After a fault, the next heartbeat of the consumers would end their errors. The locks of a crashed member expire.
 		return i18n.Coded("advice.clientFailure", "remove the cause of this error: %s", DescribeFailure(failure))
 	case r.CannotRead:
 		return i18n.Coded("advice.canRead", "let the run read its messages back, which needs --namesrv and the right to "+
