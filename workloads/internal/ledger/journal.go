@@ -321,7 +321,7 @@ func (j *Journal) addDelivery(
 		gap:           message.Fetch.Gap,
 	})
 	if !flags.has(flagCorrupt|flagForeign|flagRetryTopic|flagInterrupted) && isIndex(id.Producer, j.producers) {
-		j.compareID(stripe, id.Producer, id.Sequence, message.MessageID, idOfDelivery)
+		j.compareID(stripe, id.Producer, id.Sequence, seenID{id: message.MessageID, offset: message.Offset, source: idOfDelivery})
 	}
 	stripe.Unlock()
 }

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"rmqbench/results"
@@ -13,8 +14,8 @@ func TestDeliveredIDIsTheAcknowledgedOne(t *testing.T) {
 	t.Parallel()
 
 	for _, c := range []struct {
-		name, delivered, want          string
-		overtakes, isOffsetID, isRetry bool
+		name, delivered, want                  string
+		overtakes, isOffsetID, isRetry, isCopy bool
 	}{
 		{name: "the same", delivered: "ID1"},
 		{name: "the same, before the acknowledgement", delivered: "ID1", overtakes: true},
@@ -22,6 +23,7 @@ func TestDeliveredIDIsTheAcknowledgedOne(t *testing.T) {
 		{name: "another, before the acknowledgement", delivered: "ID0", overtakes: true, want: "corrupt messageId: ID1, ID0"},
 		{name: "none", want: "corrupt messageId: ID1, "},
 		{name: "an offset ID was acknowledged", delivered: "key", isOffsetID: true},
+		{name: "a second stored copy", delivered: "new", isCopy: true},
 		{name: "a retry", delivered: "new", isRetry: true},
 	} {
 		n := newNotedRun(t, "")
@@ -30,12 +32,16 @@ func TestDeliveredIDIsTheAcknowledgedOne(t *testing.T) {
 			payload.StampMessage(m, 1, nil)
 			r := &driver.Received{Topic: "orders", Broker: "b", Offset: m.Sequence, Body: m.Body, MessageID: delivered, Retry: c.isRetry}
 			r.Properties = driver.PropertyList(m.Properties)
+			if c.isCopy {
+				r.Offset += 2
+			}
 
 			n.journal.RecordSend(m)
 			if c.overtakes {
 				n.journal.RecordDelivery(0, r, 1)
 			}
-			n.journal.RecordResult(m, &driver.Result{Broker: "b", Offset: m.Sequence, MessageID: fmt.Sprint("ID", seq), IsUniqueKey: !c.isOffsetID}, 0)
+			result := driver.Result{Broker: "b", Offset: m.Sequence, MessageID: fmt.Sprint("ID", seq), IsUniqueKey: !c.isOffsetID}
+			n.journal.RecordResult(m, &result, 0)
 			if !c.overtakes {
 				n.journal.RecordDelivery(0, r, 1)
 			}
@@ -45,7 +51,8 @@ func TestDeliveredIDIsTheAcknowledgedOne(t *testing.T) {
 		counts := n.ledger.Finish([]bool{true})
 
 		got := ""
-		violations := n.ledger.ListViolations(nil)
+		isOther := func(v results.Violation) bool { return v.Kind != results.KindCorrupt }
+		violations := slices.DeleteFunc(n.ledger.ListViolations(nil), isOther)
 		for _, v := range violations {
 			got += fmt.Sprintf("%s %s: %s, %s", v.Kind, v.Field, v.Sent, v.Received)
 		}
