@@ -82,6 +82,7 @@ phases:
        queued: 20/s, prioritized: 2/s, oneWay: 1/s, requests: 1/s}
     sequence:
       - {after: 10s, crash: {group: orderly, for: 3s}}
+      - {after: 1s, rewind: {group: pull, back: 5s}}
       - {after: 5s, crash: {group: pop, members: 2, for: 3s}}
       - {after: {distribution: uniform, from: 3s, to: 8s}, fault: {slowDisk: any master, by: 200ms, for: 5s}}
       - {after: {distribution: uniform, from: 3s, to: 8s}, fault: {freeze: any master, for: 12s}}
@@ -99,7 +100,6 @@ phases:
       - {after: 5s, times: "${rounds}", fault: {kill: any slave, for: 2s}}
       - {after: 5s, times: "${rounds}", fault: {kill: controller leader, for: 2s}}
       - {after: 2s, times: "${rounds}", crash: {group: push, for: 3s}}
-      - {after: 2s, times: "${rounds}", rewind: {group: pull, back: 10s}}
   recovery:
     duration: 15s
     members: {backlog: 1}

@@ -177,7 +177,7 @@ func (r *runner) execute(ctx context.Context, t trial, dir, output string) error
 	}
 
 	// A test of correctness needs no warm JVM, and a small heap lets several clusters share a machine.
-	args := []string{"run", "library:" + t.workload, "--out", dir, "--set", "java.warmUp=false", "--set", "java.heap=768m"}
+	args := []string{"run", "library:" + t.workload, "--out", dir, "--set", "java.warmUp=false", "--set", "java.heap=512m"}
 	command := child.Command(ctx, r.program, append(args, t.args...)...)
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGINT) } // it then stops its nodes
 

@@ -241,8 +241,16 @@ func (c *consumer) maintain() {
 	defer retry.Stop()
 	defer relock.Stop()
 
+	var rebalances backoff
+	rebalance := func() {
+		if c.runStep(driver.OpMembership, c.rebalance) != nil {
+			retry.Reset(rebalances.next(rebalanceRetry))
+		} else {
+			rebalances.reset()
+		}
+	}
+
 	for {
-		var rebalanceErr error
 		select {
 		case <-c.ctx.Done():
 			return
@@ -260,14 +268,11 @@ func (c *consumer) maintain() {
 		case <-lockTicks:
 		case <-relock.C:
 		case <-c.needRebalance:
-			rebalanceErr = c.runStep(driver.OpMembership, c.rebalance)
+			rebalance()
 		case <-retry.C:
-			rebalanceErr = c.runStep(driver.OpMembership, c.rebalance)
+			rebalance()
 		case <-rebalanceTicks:
-			rebalanceErr = c.runStep(driver.OpMembership, c.rebalance)
-		}
-		if rebalanceErr != nil {
-			retry.Reset(rebalanceRetry)
+			rebalance()
 		}
 
 		// A rebalance may have brought queues that are not locked yet.

@@ -33,7 +33,8 @@ type popper struct {
 	moved    chan struct{}   // the broker has another master
 	ctx      context.Context // ends when the broker goes away or the consumer is closed
 	halt     context.CancelFunc
-	started  bool // guarded by consumer.mu
+	started  bool    // guarded by consumer.mu
+	retries  backoff // owned by run
 }
 
 // popBatch is one pop request and its result.
@@ -190,6 +191,7 @@ func (p *popper) deliver(b *popBatch) bool {
 		return p.handleFailure(b.err)
 	}
 
+	p.retries.reset()
 	return p.consumer.dispatchAll(p.ctx, b, len(b.msgs))
 }
 
@@ -201,7 +203,7 @@ func (p *popper) handleFailure(err error) bool {
 	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
 		driver.Notify(p.consumer.needRebalance)
 	}
-	return driver.Sleep(p.ctx, p.consumer.backoff)
+	return driver.Sleep(p.ctx, p.retries.next(p.consumer.backoff))
 }
 
 // begin reports whether a message may still be handled. Like Java's client, it skips messages whose invisible

@@ -153,6 +153,7 @@ func (p *producer) requestRoute() { driver.Notify(p.needRoute) }
 // routeLoop keeps the route up to date.
 func (p *producer) routeLoop() {
 	ticks := staggeredTicks(p.ctx, routeInterval, p.cfg.Stagger)
+	var lookups backoff
 	for {
 		select {
 		case <-p.ctx.Done():
@@ -160,13 +161,18 @@ func (p *producer) routeLoop() {
 		case <-ticks:
 			p.runStep(p.refreshRoute) //nolint:errcheck // logged; the next one follows
 		case <-p.needRoute:
-			p.runStep(p.refreshRoute) //nolint:errcheck // logged; failed sends trigger another lookup
+			wait := routeRetry
+			if p.runStep(p.refreshRoute) == nil { // after an error, failed sends trigger another lookup
+				lookups.reset()
+			} else {
+				wait = lookups.next(routeRetry)
+			}
 
 			// Sends have failed, so a broker may have restarted. It sends checks and replies only to producers that it knows.
 			if p.cfg.Transaction || p.cfg.Request {
 				driver.Notify(p.needHeartbeat)
 			}
-			if !driver.Sleep(p.ctx, routeRetry) {
+			if !driver.Sleep(p.ctx, wait) {
 				return
 			}
 		}

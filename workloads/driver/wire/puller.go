@@ -45,6 +45,7 @@ type puller struct {
 	suggested int64         // ID of the replica to pull from next; owned by run
 	next      int64         // offset of the next pull; owned by run
 	pending   *pullBatch    // the outstanding pull; owned by run
+	retries   backoff       // owned by run
 	header    protocol.PullMessageRequestHeader
 	responses chan *pullBatch
 
@@ -190,7 +191,7 @@ func (p *puller) findStartOffset() bool {
 
 		p.consumer.reportError(driver.OpQueryOffset, err)
 		driver.Notify(p.consumer.needRebalance)
-		if !p.sleep(p.consumer.backoff) {
+		if !p.sleep(p.retries.next(p.consumer.backoff)) {
 			return false
 		}
 	}
@@ -391,8 +392,9 @@ func (p *puller) acceptResponse(b *pullBatch) (wait time.Duration) {
 		b.msgs = b.msgs[:0]
 		b.next = p.next
 		p.suggested = protocol.MasterID // the suggested slave may be gone
-		return p.consumer.backoff
+		return p.retries.next(p.consumer.backoff)
 	}
+	p.retries.reset()
 
 	// A slave that has nothing new may refer to the master without holding the pull, even if there is no master.
 	p.suggested = b.suggested

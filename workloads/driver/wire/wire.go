@@ -41,7 +41,7 @@ type Options struct {
 
 	Log         *slog.Logger
 	DialTimeout time.Duration // default 3 s
-	// PullBackoff is how long a consumer waits after a failed pull or pop. The default is 20 ms, because a late
+	// PullBackoff is how long a consumer waits at least after a failed pull or pop. The default is 20 ms, because a late
 	// consumer would look like a slow broker (Java: pullTimeDelayMillsWhenException, 3 s).
 	PullBackoff time.Duration
 	// Cluster is where topics and groups are created. It may be "" if the name servers
