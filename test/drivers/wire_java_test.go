@@ -10,5 +10,8 @@ import (
 
 func TestWireDriverOnJava(t *testing.T) {
 	t.Parallel()
-	runWireFeatures(t, true, harness.StartCluster(t, "java-single", withACL(wireSettings)).NameServers())
+
+	settings := withACL(wireSettings)
+	settings["timerFlushIntervalMs"] = "2000" // the timer's checkpoint shows its progress only as of the last flush
+	runWireFeatures(t, true, harness.StartCluster(t, "java-single", settings).NameServers())
 }
