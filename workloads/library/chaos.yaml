@@ -112,5 +112,5 @@ thresholds:
   - {threshold: send.errorRate < 100%, replacesDefault: true}     # no setting promises that a send succeeds
   - duplicated == 0                   # repeats that no fault, retry or rewind explains
   - outOfOrderInQueue == 0
-  - outage.consumers.max <= 3m        # a stall; a crashed member alone keeps its queues locked for over a minute
+  - outage.consumers.max <= 10m       # fails for a queue that stalls for good, and not for a node that starts slowly
 limits: {lateness: 5s}

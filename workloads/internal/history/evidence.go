@@ -77,6 +77,8 @@ type LogWrite struct {
 	// sent back or retried.
 	Stored, Released Period `json:",omitzero"`
 	Fate             Fate   `json:",omitzero"`
+	// IsTimer says that the timer wheel releases the message: it is a timer message, or a POP group's checkpoint revives it.
+	IsTimer bool `json:",omitzero"`
 }
 
 // Fate says how a message that a group has not received relates to a LogWrite. It is empty if the write is the message's own.

@@ -81,6 +81,8 @@ type Producer struct {
 	Topic string
 	// Transactional means that the producer sends half messages.
 	Transactional bool
+	// SendsTimers means that the producer's delayed messages are timer messages, and have no delay level.
+	SendsTimers bool
 	// Origin is what deliveries are compared with, beyond their own checksums.
 	Origin payload.Origin
 	// Unordered exempts the producer's messages from the order check.

@@ -260,6 +260,7 @@ func (t *tracer) traceLost(lost *lostMessage) (write history.LogWrite, isTraced 
 		delay := t.config.Groups[subscription.subscriber.group].RetryDelay(failure.count)
 		write.Released = t.period(failure.at, failure.at+int64(delay))
 		write.Fate = history.Unlocated
+		write.IsTimer = subscription.subscriber.isPOP()
 		return write, true
 	}
 
@@ -315,6 +316,7 @@ func (t *tracer) dateMessage(account *account, seq int64) (write history.LogWrit
 
 	for step, due := range d.byDue {
 		if due.Has(seq) {
+			write.IsTimer = t.config.Producers[account.producer].SendsTimers
 			write.Released = t.period(step*dateResolution, (step+1)*dateResolution)
 		}
 	}

@@ -185,6 +185,11 @@ func (l *Ledger) explainRepeat(subscription *subscription, queue *queueState, re
 
 	if !isStoredCopy && subscription.takeRetry(seq) {
 		subscription.retried++
+
+		// A client retries by itself if it could not send the message back. A broker may have stored that retry nevertheless.
+		if offsetSeenBefore {
+			subscription.released.mayRepeat.Add(seq)
+		}
 		return true
 	}
 

@@ -8,6 +8,7 @@ import "time"
 //
 // Such a second copy is a redelivery if the message was sent before the crash, and the subscriber had not received it
 // commitDelay before. Any other copy is a duplicate: an old message after a crash, or any message after a clean restart.
+// The exception is a retry that the client has also made by itself; see Ledger.explainRepeat.
 
 // releaseState is what a subscription knows of its held-back messages.
 type releaseState struct {

@@ -33,3 +33,20 @@ func TestReleasedAgain(t *testing.T) {
 	s.retry(recent, 6, Redelivered)
 	s.retry(late, 7, Redelivered)
 }
+
+// A send-back that times out is retried in the client, and may have been stored too.
+func TestRetryAfterFailedSendBack(t *testing.T) {
+	t.Parallel()
+
+	s := newFixture(t, Group{})
+	s.send(0, 1)
+	s.get(0, 1, First)
+
+	id, again := s.at(0)
+	s.l.RecordHandlerFailure(0, id)
+	again.Attempt = 1
+	if _, got := s.l.RecordDelivery(0, again); got != Retried {
+		t.Errorf("the client's own retry is %d", got)
+	}
+	s.retry(0, 0, Redelivered)
+}

@@ -3,6 +3,7 @@ package judge
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +25,9 @@ import (
 //	kill of a master          transientStorePoolEnable=true         until the next commit to the page cache
 //	election of a new master  it does not need to have every write  until a slave that lags leaves the SyncStateSet
 //
+// One setting lets a broker discard messages instead: with timerEnableRetryUntilSuccess=false, the timer wheel drops a
+// message that the store rejects three times, as it does while its disk is full (Java: TimerDequeuePutMessageService).
+//
 // Such an event with its setting is a permit. It covers a violation if the ledger has traced that to a write which was
 // exposed at the event; see permit.covers. The default checks leave out what a permit covers. Everything else remains a
 // defect: an older write that is gone, a message that was due after the event and never reached its topic, a message that
@@ -38,6 +42,8 @@ type permit struct {
 	broker   string
 	event    i18n.Message // "in the power cut at 1:10"
 	tradeOff tradeOff
+	// discardsTimers says that the log stays whole, and that only the timer messages which are due in the period are lost.
+	discardsTimers bool
 
 	from  time.Duration // of the oldest write that may have been unsafe
 	at    time.Duration // after which the broker wrote nothing more to the log that was truncated
@@ -54,6 +60,9 @@ type tradeOff struct {
 func (p *permit) covers(w *history.LogWrite, routeInterval time.Duration) bool {
 	if !mayBeSame(p.broker, w.Broker) {
 		return false
+	}
+	if p.discardsTimers {
+		return w.IsTimer && w.Released.Overlaps(p.from, p.until)
 	}
 	if w.Stored.Overlaps(p.from, p.until) || w.Released.Overlaps(p.from, p.at) {
 		return true
@@ -114,11 +123,11 @@ func (s brokerSettings) tradeOffAt(action faults.Action) (t tradeOff, ok bool) {
 	return t, t.setting != ""
 }
 
-// replicasOf returns the settings of the nodes of a broker.
-func (r *review) replicasOf(broker string) (all []brokerSettings) {
+// replicasOf returns the settings of the nodes of a broker at a time.
+func (r *review) replicasOf(broker string, at time.Duration) (all []brokerSettings) {
 	for _, node := range r.Run.Nodes {
 		if node.Role == "broker" && node.Settings["brokerName"] == broker {
-			all = append(all, node.Settings)
+			all = append(all, r.settingsAt(&node, at))
 		}
 	}
 	return all
@@ -126,8 +135,8 @@ func (r *review) replicasOf(broker string) (all []brokerSettings) {
 
 // tradeOffAtElection returns what lets the controllers elect a master that lacks acknowledged writes. ok is false if
 // nothing does.
-func (r *review) tradeOffAtElection(broker string) (t tradeOff, ok bool) {
-	replicas := r.replicasOf(broker)
+func (r *review) tradeOffAtElection(broker string, at time.Duration) (t tradeOff, ok bool) {
+	replicas := r.replicasOf(broker, at)
 	if len(replicas) == 0 || !replicas[0].is("enableControllerMode", "true") {
 		return t, false
 	}
@@ -155,11 +164,14 @@ func (r *review) listPermits() (all []permit) {
 			if p, isPermitted := r.permitOfFault(&event, &node); isPermitted {
 				all = append(all, p)
 			}
+			if p, isPermitted := r.permitOfFullDisk(&event, &node); isPermitted {
+				all = append(all, p)
+			}
 		}
 	}
 
 	for _, event := range r.Run.Events {
-		if t, isPermitted := r.tradeOffAtElection(event.Target); isPermitted && isElection(&event) {
+		if t, isPermitted := r.tradeOffAtElection(event.Target, fromMillis(event.AtMillis)); isPermitted && isElection(&event) {
 			all = append(all, r.permitOfElection(&event, t))
 		}
 	}
@@ -174,7 +186,7 @@ func (r *review) permitOfFault(event *history.Event, node *results.Node) (p perm
 		return e.Kind == history.Fault && (e.Subject == node.Name || faults.SelectsAll(e.Subject))
 	}
 
-	settings := brokerSettings(node.Settings)
+	settings := r.settingsAt(node, event.From)
 	t, isExposed := settings.tradeOffAt(faults.Action(event.Action))
 	if !isExposed || node.Role != "broker" || !strikesNode(*event) || r.survivesElsewhere(event, settings) {
 		return p, false
@@ -195,6 +207,49 @@ func (r *review) permitOfFault(event *history.Event, node *results.Node) (p perm
 		}
 	}
 	return p, true
+}
+
+// permitOfFullDisk returns the timer messages that a node may discard in an event. ok is false if there are none.
+func (r *review) permitOfFullDisk(event *history.Event, node *results.Node) (p permit, ok bool) {
+	strikesNode := func(e history.Event) bool { return e.Kind == history.Fault && e.Subject == node.Name }
+	settings := r.settingsAt(node, event.From)
+	if event.Action != string(faults.FullDisk) || !strikesNode(*event) || !settings.is("timerEnableRetryUntilSuccess", "false") {
+		return p, false
+	}
+
+	// A broker notices the state of its disk only at its next check, and an earlier fault may have left the timer behind.
+	checkInterval := fromMillis(settings.number("cleanResourceInterval", 10_000)) + writeTime
+	return permit{
+		broker:         settings["brokerName"],
+		event:          i18n.Coded("permit.fullDisk", "while the disk of %s was full at %s", node.Name, formatClock(event.From)),
+		tradeOff:       tradeOff{setting: "timerEnableRetryUntilSuccess=false", remedy: "timerEnableRetryUntilSuccess=true"},
+		discardsTimers: true,
+		from:           r.oldestUnsafeWrite(event.From, checkInterval, strikesNode),
+		at:             event.From,
+		until:          min(event.To, r.Stopped) + checkInterval,
+	}, true
+}
+
+// settingsAt returns the settings of a node at a time: those that it reported before the load, as the rolling restarts that
+// were over by then have changed them.
+func (r *review) settingsAt(node *results.Node, at time.Duration) brokerSettings {
+	settings := maps.Clone(node.Settings)
+	restarts := r.Plan.RollingRestarts()
+	for _, e := range r.Run.Events {
+		if e.What != results.RollingRestart || e.Target != faults.AllNodes || fromMillis(e.AtMillis+e.TookMillis) > at {
+			continue
+		}
+		if len(restarts) == 0 || settings == nil {
+			break
+		}
+
+		if restarts[0].Rollback {
+			settings = maps.Clone(node.Settings)
+		}
+		maps.Copy(settings, restarts[0].Broker)
+		restarts = restarts[1:]
+	}
+	return settings
 }
 
 // survivesElsewhere reports whether the broker has promised to keep its writes although a fault erases them on a node: the

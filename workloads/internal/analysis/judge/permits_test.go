@@ -4,7 +4,9 @@ import (
 	"maps"
 	"testing"
 
+	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/internal/history"
 )
 
@@ -70,6 +72,17 @@ func TestPermittedLosses(t *testing.T) {
 		w.Run.Profile.Durability = &results.Durability{Level: "replicated"}
 		w.Run.Faults = []results.Fault{{Action: cut, Node: brokerA, AtMillis: 70_000, Role: "master", Ready: 1}}
 	}
+	timer := func(due int) history.LogWrite {
+		write := delayed(due, "")
+		write.IsTimer = true
+		return write
+	}
+	discards := settings{"timerEnableRetryUntilSuccess": "false"}
+	madeSynchronous := func(w *world) {
+		restart := &faults.RollingRestart{Broker: settings{"flushDiskType": "SYNC_FLUSH"}}
+		w.Plan.Phases[0].Events = append(w.Plan.Phases[0].Events, workloads.Event{RollingRestart: restart})
+		w.Run.Events = append(w.Run.Events, results.Event{AtMillis: 1000, TookMillis: 9000, What: "rollingRestart", Target: "all nodes"})
+	}
 	pool := settings{"transientStorePoolEnable": "true"}
 	controlled := settings{"enableControllerMode": "true"}
 	replicated := settings{"enableControllerMode": "true", "allAckInSyncStateSet": "true"}
@@ -96,7 +109,13 @@ func TestPermittedLosses(t *testing.T) {
 			lossAt("kill", pool, recent)),
 		permitted("not replicated at an election", "when broker-a got a new master at 1:13. allAckInSyncStateSet=false permits",
 			lossAt("kill", controlled, recent, elect)),
+		permitted("a timer is due while the disk is full", "while the disk of broker-a was full at 1:10. timerEnableRetryUntilSuccess=false",
+			lossAt("fullDisk", discards, timer(72))),
 
+		defect("a delay level is due while the disk is full", lossAt("fullDisk", discards, delayed(72, ""))),
+		defect("a timer is due long after the disk was full", lossAt("fullDisk", discards, timer(100))),
+		defect("the timer is to retry", lossAt("fullDisk", settings{"timerEnableRetryUntilSuccess": "true"}, timer(72))),
+		defect("SYNC_FLUSH since a rolling restart", lossAt(cut, nil, recent, madeSynchronous)),
 		defect("SYNC_FLUSH", lossAt(cut, settings{"flushDiskType": "SYNC_FLUSH"}, recent)),
 		defect("flushed long before", lossAt(cut, nil, storedAt(brokerA, 55))),
 		defect("every flush is thorough", lossAt(cut, settings{"flushCommitLogLeastPages": "0"}, storedAt(brokerA, 65))),

@@ -79,6 +79,7 @@ func (l *Layout) ledgerProducers() []ledger.Producer {
 		for g := range l.Plan.Producers {
 			p := &l.Plan.Producers[g]
 			one := ledger.Producer{Topic: p.Topic, Transactional: p.Transaction.Enabled(), Unordered: ordered && !p.Ordered}
+			one.SendsTimers = p.Delay.After.Kind != ""
 			one.Origin = *l.origins[len(all)%len(l.origins)]
 			one.MessagesPerKey, one.Steps = messagesPerKey(p)
 			for range max(1, p.Count) {
