@@ -62,7 +62,9 @@ func (w *wireTarget) heldMessages() {
 	if err != nil {
 		w.Fatal(err)
 	}
-	eventually.True(w.T, "three deliveries", func() bool { return len(slices.Compact(slices.Sorted(slices.Values(inbox.bodies())))) == 3 })
+	eventually.True(w.T, "three deliveries", func() bool {
+		return len(slices.Compact(slices.Sorted(slices.Values(inbox.bodies())))) == 3
+	})
 	w.close(member)
 
 	w.awaitHeld(query, "late for the topic", "open for the topic", "timer for the group")

@@ -171,7 +171,8 @@ func (r *heldReader) readProgress(ctx context.Context, name, addr string) error 
 	parked := heldTopic{name: protocol.TopicMaxChecks, add: r.addDiverted}
 
 	// The revive offset is that of the last finished checkpoint, and not of the next record.
-	revive := heldTopic{name: protocol.PrefixReviveLog + config["brokerClusterName"], progress: map[int32]int64{}, add: r.addCheckpoint}
+	revive := heldTopic{name: protocol.PrefixReviveLog + config["brokerClusterName"], add: r.addCheckpoint}
+	revive.progress = map[int32]int64{}
 	revive.minQueues, _ = strconv.Atoi(config["reviveQueueNum"]) // brokers before 5.0 have none
 	for queue, offset := range offsets.OffsetTable[revive.name+"@"+reviveGroup] {
 		revive.progress[queue] = offset + 1

@@ -28,9 +28,11 @@ func TestDeliveredIDIsTheAcknowledgedOne(t *testing.T) {
 	} {
 		n := newNotedRun(t, "")
 		for seq, delivered := range []string{"ID0", c.delivered} {
-			m := &driver.Message{Sequence: int64(seq), Body: make([]byte, 64), Properties: []driver.Property{{Name: "region", Value: "x"}}}
+			m := &driver.Message{Sequence: int64(seq), Body: make([]byte, 64)}
+			m.Properties = []driver.Property{{Name: "region", Value: "x"}}
 			payload.StampMessage(m, 1, nil)
-			r := &driver.Received{Topic: "orders", Broker: "b", Offset: m.Sequence, Body: m.Body, MessageID: delivered, Retry: c.isRetry}
+			r := &driver.Received{Topic: "orders", Broker: "b", Offset: m.Sequence, Body: m.Body, MessageID: delivered}
+			r.Retry = c.isRetry
 			r.Properties = driver.PropertyList(m.Properties)
 			if c.isCopy {
 				r.Offset += 2
