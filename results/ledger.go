@@ -509,7 +509,8 @@ func (r *Run) hasMessagesToCheck(group, metric string) bool {
 	switch {
 	case slices.Contains([]string{"sent", "acked", "failed", "unknown", "rolledBack", "resent", "unchecked"}, metric):
 		return true
-	case slices.Contains(ConsistencyChecks, metric), metric == KindGap, metric == KindOverRetried, slices.Contains(ResultCounts, metric):
+	case slices.Contains(ConsistencyChecks, metric), slices.Contains(ResultCounts, metric),
+		metric == KindGap, metric == KindOverRetried:
 		return true // these have no value otherwise
 	case metric == KindLost:
 		expectsMessages := group == "" || slices.ContainsFunc(groups, func(g GroupLedger) bool { return g.Expected != 0 })

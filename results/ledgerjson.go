@@ -8,7 +8,8 @@ import (
 )
 
 // countNames lists the counts of a ledger, of its groups and of their matches, by their names in JSON.
-var countNames = slices.Concat(sortedKeys(new(Ledger).counts()), ConsistencyChecks, ResultCounts, []string{KindGap, KindOverRetried})
+var countNames = slices.Concat(
+	sortedKeys(new(Ledger).counts()), ConsistencyChecks, ResultCounts, []string{KindGap, KindOverRetried})
 
 // MarshalJSON writes null in place of each 0 of the ledger that Run.Count does not confirm. Decoding needs no counterpart:
 // null leaves the tally at 0, and Run.Count comes to the same conclusion again.
