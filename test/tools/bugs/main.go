@@ -3,8 +3,8 @@
 //	go run ./test/tools/bugs -rmqbench bin/rmqbench
 //
 // A run gets only the version, the topology and the settings of a bug. The bug is found if the unchanged chaos.yaml or
-// upgrade.yaml refutes one of the checks that its symptom concerns, within maxTime, and refutes none of them on the fixed
-// version. Each run has a directory below -out. The command skips the runs that are finished, so it resumes.
+// upgrade.yaml refutes one of the checks that its symptom concerns, within maxTime, and does not refute that check on the
+// fixed version. Each run has a directory below -out. The command skips the runs that are finished, so it resumes.
 package main
 
 import (
@@ -38,12 +38,17 @@ const maxTime = 10 * time.Minute
 
 var (
 	//go:embed bugs.yaml
-	bugList []byte
+	knownBugs []byte
+	//go:embed aside.yaml
+	bugsSetAside []byte
+
+	// anySymptom stands for the symptom of a bug that names none.
+	anySymptom = append([]string{results.MetricOutOfOrderInQueue, "outage.consumers.max"}, results.ViolationCounts...)
 
 	workloads = []string{"chaos", "upgrade"}
 )
 
-// bug is an entry of bugs.yaml.
+// bug is an entry of bugs.yaml or aside.yaml.
 type bug struct {
 	Issue    int
 	Title    string
@@ -54,8 +59,7 @@ type bug struct {
 	Protocol string // empty: remoting
 	InClient bool   `yaml:"inClient"` // the Java client must have the version too
 	Broker   map[string]string
-	Shows    []string // the metrics of the checks that the symptom can refute
-	Aside    bool     // it was not looked at while the workloads were written
+	Shows    []string // the metrics of the checks that the symptom can refute; empty: anySymptom
 }
 
 // trial is one run. Bugs that need the same trial share it.
@@ -85,20 +89,40 @@ func (b bug) trial(workload, version string) trial {
 	return t
 }
 
-// symptoms returns the refuted checks of a run that the bug can explain, such as "lost 12".
-func (b bug) symptoms(run *results.Run) (all []string) {
+// symptoms returns the values of a run's refuted checks that the bug can explain, by metric.
+func (b bug) symptoms(run *results.Run) map[string]string {
+	shows := b.Shows
+	if len(shows) == 0 {
+		shows = anySymptom
+	}
+
+	all := map[string]string{}
 	for _, check := range run.Thresholds {
 		metric, _, _ := strings.Cut(check.Expression, " ")
-		if check.State() == results.Refuted && slices.Contains(b.Shows, metric) {
-			all = append(all, metric+" "+check.Actual.Text)
+		if check.State() == results.Refuted && slices.Contains(shows, metric) {
+			all[metric] = check.Actual.Text
 		}
 	}
 	return all
 }
 
+// describe returns the verdict of a run and its symptoms, such as "FAIL, lost 12".
+func (b bug) describe(run *results.Run) string {
+	text := string(run.Result())
+	symptoms := b.symptoms(run)
+	for _, metric := range slices.Sorted(maps.Keys(symptoms)) {
+		text += ", " + metric + " " + symptoms[metric]
+	}
+	if len(symptoms) == 0 {
+		text += " without the symptom"
+	}
+	return text
+}
+
 // outcome is a row of the table.
 type outcome struct {
 	isFound bool
+	isOpen  bool // a run that it needs has not been made
 	text    string
 }
 
@@ -108,35 +132,42 @@ var errNotRun = errors.New("not run")
 // judge tries the workloads on the affected version until one shows the bug, and then tries that one on the fixed version.
 func (b bug) judge(run func(trial) (*results.Run, error)) outcome {
 	var misses []string
+	var isOpen bool
 	for _, workload := range workloads {
 		affected, err := run(b.trial(workload, b.Affected))
 		if err != nil {
+			isOpen = isOpen || errors.Is(err, errNotRun)
 			misses = append(misses, fmt.Sprintf("%s: %v", workload, err))
 			continue
 		}
 
-		seen := strings.Join(b.symptoms(affected), ", ")
-		if seen == "" {
-			misses = append(misses, fmt.Sprintf("%s: no symptom (%s)", workload, affected.Result()))
+		took := time.Duration(affected.Phases[len(affected.Phases)-1].EndMillis) * time.Millisecond
+		seen := fmt.Sprintf("%s: %s, in %s", workload, b.describe(affected), took.Round(time.Second))
+		symptoms := b.symptoms(affected)
+		if len(symptoms) == 0 {
+			misses = append(misses, seen)
 			continue
 		}
 
-		took := time.Duration(affected.Phases[len(affected.Phases)-1].EndMillis) * time.Millisecond
-		seen = fmt.Sprintf("%s: %s, in %s", workload, seen, took.Round(time.Second))
-
-		switch fixed, err := run(b.trial(workload, b.Fixed)); {
-		case err != nil:
+		fixed, err := run(b.trial(workload, b.Fixed))
+		if err != nil {
+			isOpen = isOpen || errors.Is(err, errNotRun)
 			misses = append(misses, fmt.Sprintf("%s; fixed version: %v", seen, err))
-		case len(b.symptoms(fixed)) > 0:
-			misses = append(misses, fmt.Sprintf("%s; fixed version also: %s", seen, strings.Join(b.symptoms(fixed), ", ")))
-		case took > maxTime:
-			misses = append(misses, seen+", which is too long")
-		default:
-			return outcome{isFound: true, text: fmt.Sprintf("%s; fixed version: no symptom (%s)", seen, fixed.Result())}
+			continue
 		}
+
+		for metric := range b.symptoms(fixed) {
+			delete(symptoms, metric)
+		}
+
+		seen += "; fixed version: " + b.describe(fixed)
+		if len(symptoms) > 0 && took <= maxTime {
+			return outcome{isFound: true, text: seen}
+		}
+		misses = append(misses, seen)
 	}
 
-	return outcome{text: strings.Join(misses, ". ")}
+	return outcome{isOpen: isOpen, text: strings.Join(misses, ". ")}
 }
 
 // runner makes each trial at most once.
@@ -192,20 +223,17 @@ func (r *runner) execute(ctx context.Context, t trial, dir, output string) error
 	return os.WriteFile(output, printed, 0o644)
 }
 
-// writeTable writes the rows of the bugs that were, or were not, set aside.
-func writeTable(w io.Writer, bugs []bug, outcomes []outcome, aside bool) {
+func writeTable(w io.Writer, bugs []bug, outcomes []outcome) {
 	var rows bytes.Buffer
-	var found, all int
+	var found, open int
 	for i, b := range bugs {
-		if b.Aside != aside {
-			continue
-		}
-
-		all++
 		verdict := "no"
 		if outcomes[i].isFound {
 			found++
 			verdict = "**yes**"
+		} else if outcomes[i].isOpen {
+			open++
+			verdict = "not known"
 		}
 
 		setup := []string{b.Profile, b.Driver}
@@ -217,12 +245,13 @@ func writeTable(w io.Writer, bugs []bug, outcomes []outcome, aside bool) {
 			b.Issue, b.Title, b.Affected, b.Fixed, strings.Join(setup, ", "), verdict, outcomes[i].text)
 	}
 
-	fmt.Fprintf(w, "%d of %d were found.\n\n", found, all)
+	fmt.Fprintf(w, "Of %d bugs, %d were found, %d were missed, and the runs of %d are not finished.\n\n", len(bugs), found,
+		len(bugs)-found-open, open)
 	fmt.Fprintf(w, "| issue | bug | affected → fixed | set-up | found | result |\n|---|---|---|---|---|---|\n%s\n", &rows)
 }
 
-func parseBugs(only string) (bugs []bug, _ error) {
-	if err := yaml.UnmarshalWithOptions(bugList, &bugs, yaml.Strict()); err != nil {
+func parseBugs(list []byte, only string) (bugs []bug, _ error) {
+	if err := yaml.UnmarshalWithOptions(list, &bugs, yaml.Strict()); err != nil {
 		return nil, err
 	}
 
@@ -239,11 +268,17 @@ func main() {
 	flag.BoolVar(&r.onlyReads, "table", false, "print the table of the finished runs, and make no run")
 	only := flag.String("only", "", "the `issues` to try, with commas between them; default: all")
 	parallel := flag.Int("parallel", 2, "how many clusters run at once; each needs about half a core")
+	aside := flag.Bool("aside", false, "try the bugs that were set aside, in place of the known ones")
 	flag.Parse()
 
-	bugs, err := parseBugs(*only)
+	list := knownBugs
+	if *aside {
+		list = bugsSetAside
+	}
+
+	bugs, err := parseBugs(list, *only)
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "bugs.yaml:", err)
+		fmt.Fprintln(os.Stderr, "reading the list of bugs:", err)
 		os.Exit(2)
 	}
 
@@ -261,8 +296,5 @@ func main() {
 	}
 	_ = judging.Wait() // a row has its own errors
 
-	fmt.Print("## The bugs that were known\n\n")
-	writeTable(os.Stdout, bugs, outcomes, false)
-	fmt.Print("## The bugs that were set aside\n\n")
-	writeTable(os.Stdout, bugs, outcomes, true)
+	writeTable(os.Stdout, bugs, outcomes)
 }

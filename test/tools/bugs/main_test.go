@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,14 +13,14 @@ import (
 func TestListOfBugs(t *testing.T) {
 	t.Parallel()
 
-	bugs, err := parseBugs("")
+	bugs, err := parseBugs(slices.Concat(knownBugs, bugsSetAside), "")
 	if err != nil || len(bugs) < 15 {
 		t.Fatalf("%d bugs, error %v", len(bugs), err)
 	}
 
 	for _, b := range bugs {
-		if _, err := profiles.Load(b.Profile); err != nil || len(b.Shows) == 0 || b.Affected == b.Fixed {
-			t.Errorf("%+v: %v", b, err)
+		if _, err := profiles.Load(b.Profile); err != nil || b.Affected == b.Fixed {
+			t.Errorf("issue %d: %v", b.Issue, err)
 		}
 	}
 }
