@@ -32,7 +32,8 @@ func (p *Profile) Deployments(restarts []*faults.RollingRestart) (all []Deployme
 		return nil, i18n.Errorf("rollingRestart needs a cluster that the run starts; " +
 			"on your own cluster, run drill.yaml while you restart the nodes")
 	case !p.IsRocketMQ():
-		return nil, i18n.Errorf("rollingRestart follows RocketMQ's procedure, so it is not possible on %s; use the fault restart", p.Name)
+		return nil, i18n.Errorf("rollingRestart follows RocketMQ's procedure, so it is not possible on %s; "+
+			"use the fault restart", p.Name)
 	}
 
 	original := Deployment{Profile: p}

@@ -3,7 +3,6 @@ package profiles
 import (
 	"context"
 	"io/fs"
-	"math"
 	"path"
 	"slices"
 	"strings"
@@ -118,8 +117,9 @@ func CheckFaultFields(f faults.Fault) error {
 		return i18n.Errorf("%s: the direction must be out (what the node sends) or in (what it receives), not %q", f.Action, f.Way)
 	case (f.Action == faults.Delay || f.Action == faults.SlowDisk) != (f.By > 0):
 		return i18n.Errorf("%s: delay and slowDisk need an amount such as 50ms, and other faults take none", f.Action)
-	case ((f.Action == faults.Loss) != (f.Share > 0) && f.Action != faults.FullDisk) || f.Share < 0 || f.Share > 1 || math.IsNaN(f.Share):
-		return i18n.Errorf("%s: loss needs a share above 0 and up to 100%%, fullDisk may have one, and other faults take none", f.Action)
+	case !hasValidShare(f):
+		return i18n.Errorf("%s: loss needs a share above 0 and up to 100%%, fullDisk may have one, "+
+			"and other faults take none", f.Action)
 	case faults.SelectsAll(f.Target) && f.Action != faults.PowerCut && kind != faults.Repair:
 		return i18n.Errorf("%s takes one node: only power-cut applies to %s", f.Action, f.Target)
 	case f.Action != faults.Corrupt && (f.Files != "" || f.Damage != ""):
@@ -133,6 +133,13 @@ func CheckFaultFields(f faults.Fault) error {
 			f.Action, f.Files)
 	}
 	return nil
+}
+
+func hasValidShare(f faults.Fault) bool {
+	if f.Share == 0 {
+		return f.Action != faults.Loss
+	}
+	return (f.Action == faults.Loss || f.Action == faults.FullDisk) && f.Share > 0 && f.Share <= 1
 }
 
 // CheckFault returns a one-sentence error if a fault is not possible with this profile on this machine.

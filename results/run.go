@@ -354,7 +354,8 @@ type Priority struct {
 // Event is an event of the workload, such as a change of members, or a change of the route that the run observed.
 type Event struct {
 	AtMillis int64 `json:"atMillis"`
-	// What is members, processing, fail, rewind, pause, churn, rollingRestart or a fault. Observed events are master, route, down, up,
+	// What is members, processing, fail, rewind, pause, churn, rollingRestart or a fault.
+	// Observed events are master, route, down, up,
 	// version, left and joined.
 	What       string `json:"what"`
 	Group      string `json:"group"`

@@ -66,7 +66,8 @@ func (d *decoder) readRollingRestart(n *node, path string, phase *workloads.Phas
 	_, changesLevels := restart.Broker["messageDelayLevel"]
 	switch {
 	case phase.Drain:
-		d.Report(n.At, path, i18n.Sprintf("a drain phase has no %s", quote("rollingRestart")), i18n.Sprintf("move it to a phase with load"))
+		d.Report(n.At, path, i18n.Sprintf("a drain phase has no %s", quote("rollingRestart")),
+			i18n.Sprintf("move it to a phase with load"))
 	case !versionForm.MatchString(restart.Version):
 		o.reject("version", i18n.Sprintf("%s is no version", quote(restart.Version)),
 			i18n.Sprintf("write a version of Apache RocketMQ, such as `5.5.1`, or `refbroker`"))
@@ -135,7 +136,8 @@ func (d *decoder) readSeverity(o *object, fault *faults.Fault) {
 	case fault.Action == faults.FullDisk:
 		fault.Share = o.quantity("share", shares, 0, 0.01, 1)
 	case o.has("share") && fault.Action != faults.Loss:
-		o.reject("share", i18n.Sprintf("`share` has no meaning for `%s`", fault.Action), i18n.Sprintf("it applies to `loss` and `fullDisk`"))
+		o.reject("share", i18n.Sprintf("`share` has no meaning for `%s`", fault.Action),
+			i18n.Sprintf("it applies to `loss` and `fullDisk`"))
 	case fault.Action == faults.Loss &&
 		o.required("share", i18n.Sprintf("for example `fault: {loss: broker-a, share: 5%%, for: 10s}`")) != nil:
 		fault.Share = o.quantity("share", shares, 0, 0, 1)

@@ -24,7 +24,8 @@
   affected: 4.9.1
   fixed: 4.9.3
   profile: java-single
-  driver: wire
+  driver: client-java
+  inClient: true
   shows: [corrupt]
 
 - issue: 3473

@@ -99,7 +99,8 @@ func (b bug) symptoms(run *results.Run) map[string]string {
 	all := map[string]string{}
 	for _, check := range run.Thresholds {
 		metric, _, _ := strings.Cut(check.Expression, " ")
-		if check.State() == results.Refuted && slices.Contains(shows, metric) {
+		_, ofGroup, _ := strings.Cut(metric, ".")
+		if check.State() == results.Refuted && (slices.Contains(shows, metric) || slices.Contains(shows, ofGroup)) {
 			all[metric] = check.Actual.Text
 		}
 	}

@@ -34,6 +34,7 @@ type Admin struct {
 	knownBrokers map[string][]string // the brokers that had queues of a topic, by topic
 	frozen       sync.Map            // has addresses; see deleteAtMasters
 	statsRefused sync.Map            // has groups; see fetchConsumeStats
+	ownGroups    sync.Map            // has the groups that CreateGroup has created
 }
 
 var _ interface {
@@ -264,6 +265,10 @@ func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 		}
 
 		exists = exists || has
+	}
+
+	if !exists {
+		a.ownGroups.Store(group, true)
 	}
 
 	if !g.Broadcast { // otherwise the first retry creates the topic, and clients discover it up to 30 s late

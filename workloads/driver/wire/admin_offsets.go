@@ -3,6 +3,7 @@ package wire
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strconv"
 	"strings"
 	"time"
@@ -227,10 +228,7 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 
 		for q, extent := range stats.OffsetTable {
 			if err == nil {
-				err = a.readQueue(ctx, protocol.ToolsGroup, routedQueue{q, addr}, extent, func(r *driver.Received) {
-					r.Topic = originalTopic(r.Topic, group)
-					f(r)
-				})
+				err = a.readDeadLetters(ctx, group, routedQueue{q, addr}, extent, f)
 			}
 		}
 		if err != nil {
@@ -239,6 +237,43 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 	}
 
 	return nil
+}
+
+// readDeadLetters reads one dead letter queue. Older 4.x brokers create such a queue as write-only. It is made readable, as
+// operators do, but only if this client has created its group.
+func (a *Admin) readDeadLetters(
+	ctx context.Context, group string, q routedQueue, extent protocol.TopicOffset, f func(*driver.Received),
+) error {
+	read := func() error {
+		return a.readQueue(ctx, protocol.ToolsGroup, q, extent, func(r *driver.Received) {
+			r.Topic = originalTopic(r.Topic, group)
+			f(r)
+		})
+	}
+
+	err := read()
+	if _, isOwn := a.ownGroups.Load(group); !isOwn || !protocol.IsResponseError(err, protocol.RespNoPermission) {
+		return err
+	}
+
+	config, configErr := a.Node(q.Addr).TopicConfigs(ctx)
+	topic := config.TopicConfigTable[q.Topic]
+	if configErr != nil || topic.Perm != protocol.PermWrite { // access control gives the same code
+		return errors.Join(err, configErr)
+	}
+
+	readable := &protocol.CreateTopicRequestHeader{
+		Topic:           q.Topic,
+		DefaultTopic:    protocol.TopicAutoCreate,
+		ReadQueueNums:   topic.ReadQueueNums,
+		WriteQueueNums:  topic.WriteQueueNums,
+		Perm:            protocol.PermRead | protocol.PermWrite,
+		TopicFilterType: topic.TopicFilterType,
+	}
+	if err := a.Node(q.Addr).CreateTopic(ctx, readable); err != nil {
+		return i18n.Errorf("making %s readable: %w", q.Topic, err)
+	}
+	return read()
 }
 
 // originalTopic returns the original topic for the name of a group's pop retry topic. It

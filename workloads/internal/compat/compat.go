@@ -23,8 +23,8 @@ import (
 )
 
 // Check returns a usage error if the target and the driver cannot run plan. The zero Spec stands for any driver. Check
-// removes from plan the faults that this machine does not support and what Plan.SkipUnsupported allows, and returns a warning for everything that the run will
-// not show.
+// removes from plan the faults that this machine does not support and what Plan.SkipUnsupported allows, and returns a
+// warning for everything that the run will not show.
 func Check(plan *workloads.Plan, p *profiles.Profile, spec driver.Spec) (warnings []i18n.Message, err error) {
 	if err := cmp.Or(checkApplication(plan, p), checkClientOnly(plan, p)); err != nil {
 		return nil, usage.Wrap(err)

@@ -79,8 +79,9 @@ func checkDeployments(ctx context.Context, plan *workloads.Plan, p *profiles.Pro
 			break
 		}
 
+		ofRestart := profiles.Overrides{Source: i18n.Plain("rollingRestart"), Values: d.Broker}
 		changed := opt
-		changed.Overrides = append(slices.Clone(opt.Overrides), profiles.Overrides{Source: i18n.Plain("rollingRestart"), Values: d.Broker})
+		changed.Overrides = append(slices.Clone(opt.Overrides), ofRestart)
 		err = cmp.Or(d.Profile.CheckSettings(ctx, changed), err)
 	}
 	return err

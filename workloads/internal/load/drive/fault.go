@@ -110,7 +110,8 @@ func (r *FaultRunner) startFault(ctx context.Context, at time.Duration, f *fault
 	r.Events.Go(func() { _, _ = r.runEvent(ctx, at, f, draw) }) // the event has the error
 }
 
-// runUntilHealthy is runEvent, followed by the wait for a healthy cluster. The error is a stoppedError if a node has not recovered.
+// runUntilHealthy is runEvent, followed by the wait for a healthy cluster. The error is a stoppedError if a node has not
+// recovered.
 func (r *FaultRunner) runUntilHealthy(ctx context.Context, at time.Duration, f *faults.Fault, draw uint64) error {
 	node, err := r.runEvent(ctx, at, f, draw)
 	switch {
@@ -131,7 +132,8 @@ func (r *FaultRunner) awaitHealthy(ctx context.Context, node string) error {
 
 	err := r.Cluster.AwaitHealthy(ctx)
 	if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
-		r.FaultLog.addDown(node, i18n.Coded("fault.unhealthy", "the cluster did not recover from the fault of %s: %v", i18n.Term(node), err))
+		finding := i18n.Coded("fault.unhealthy", "the cluster did not recover from the fault of %s: %v", i18n.Term(node), err)
+		r.FaultLog.addDown(node, finding)
 		return stoppedError{node}
 	}
 	return err
