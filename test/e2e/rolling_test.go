@@ -43,7 +43,7 @@ func TestRollingRestartOfTwoMasters(t *testing.T) {
 	t.Parallel()
 
 	if testing.Short() {
-		t.Skip("waits twice for the clients to refresh their routes")
+		t.Skip("waits three times for the clients to refresh their routes")
 	}
 
 	run, dir := runRollingRestart(t, "go-2m-2s-sync", "flushDiskType: SYNC_FLUSH", "2m", 0)

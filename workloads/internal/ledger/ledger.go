@@ -145,6 +145,7 @@ type Ledger struct {
 	now int64 // Unix nanoseconds of the last tick or event
 
 	releasesRotatedAt time.Time // see rotateReleases
+	openCrashes       int       // see BeginCrash
 }
 
 // New returns an empty ledger.

@@ -17,12 +17,25 @@ type releaseState struct {
 	sentAtCrash int64 // account.nextSequence at the last crash
 }
 
-// ExpectReleaseAgain records that a broker may lose its latest progress through the messages that it holds back. Call it at
-// the start and at the end of a crash or a failover.
-func (l *Ledger) ExpectReleaseAgain() {
+// BeginCrash records a fault in which a broker may lose its latest progress through the messages that it holds back.
+func (l *Ledger) BeginCrash() {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
+	l.openCrashes++
+	l.allowReleases()
+}
+
+// EndCrash records the end of a fault that BeginCrash has recorded. The broker may have saved no progress since then.
+func (l *Ledger) EndCrash() {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	l.openCrashes--
+	l.allowReleases()
+}
+
+func (l *Ledger) allowReleases() {
 	for _, account := range l.accounts {
 		for i := range account.subscriptions {
 			released := &account.subscriptions[i].released
@@ -33,9 +46,10 @@ func (l *Ledger) ExpectReleaseAgain() {
 	}
 }
 
-// rotateReleases forgets the deliveries that are more than commitDelay old, at most once in that time.
+// rotateReleases forgets the deliveries that are more than commitDelay old, at most once in that time. It forgets
+// nothing during a crash.
 func (l *Ledger) rotateReleases(now time.Time) {
-	if now.Sub(l.releasesRotatedAt) < commitDelay {
+	if l.openCrashes > 0 || now.Sub(l.releasesRotatedAt) < commitDelay {
 		return
 	}
 

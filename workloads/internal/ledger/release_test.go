@@ -17,7 +17,7 @@ func TestReleasedAgain(t *testing.T) {
 		s.l.RecordHandlerFailure(0, id)
 	}
 
-	const old, recent, late, beforeCrash = 0, 1, 2, 3
+	const old, recent, late, beforeCrash, during = 0, 1, 2, 3, 4
 	s.retry(old, 0, Retried)
 	s.pass(time.Minute)
 	s.retry(recent, 1, Retried)
@@ -25,13 +25,22 @@ func TestReleasedAgain(t *testing.T) {
 	s.retry(beforeCrash, 3, Duplicated)
 	s.pass(10 * time.Second)
 
-	s.l.ExpectReleaseAgain()
+	// The broker goes on during the fault, as with a full disk, but saves no progress.
+	s.l.BeginCrash()
+	s.send(during, during+1)
+	s.get(during, during+1, First)
+	id, _ := s.at(during)
+	s.l.RecordHandlerFailure(0, id)
+	s.retry(during, 8, Retried)
 	s.pass(time.Minute)
+	s.l.EndCrash()
+
 	s.retry(late, 4, Retried) // it was released before the crash, but the group was behind
 
 	s.retry(old, 5, Duplicated)
 	s.retry(recent, 6, Redelivered)
 	s.retry(late, 7, Redelivered)
+	s.retry(during, 9, Redelivered)
 }
 
 // A send-back that times out is retried in the client, and may have been stored too.

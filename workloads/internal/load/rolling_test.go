@@ -36,6 +36,7 @@ type maintainedCluster struct {
 	masters    map[string]string // by broker name
 	deployed   map[string]int
 	healthyAt  time.Time
+	writableAt time.Time
 	readOnlyAt map[string]time.Time
 	log        []string
 }
@@ -127,6 +128,9 @@ func (c *maintainedCluster) SetReadOnly(_ context.Context, node string, isReadOn
 	defer c.mu.Unlock()
 
 	if isReadOnly {
+		if time.Since(c.writableAt) < 30*time.Second {
+			c.t.Errorf("%s is read-only before the clients know that the other master is back", node)
+		}
 		c.readOnlyAt[node] = time.Now()
 		c.log = append(c.log, "read-only "+node)
 		return nil
@@ -135,6 +139,7 @@ func (c *maintainedCluster) SetReadOnly(_ context.Context, node string, isReadOn
 	if time.Now().Before(c.healthyAt) {
 		c.t.Errorf("%s is writable before its slave is in sync", node)
 	}
+	c.writableAt = time.Now()
 	delete(c.readOnlyAt, node)
 	c.log = append(c.log, "writable "+node)
 	return nil

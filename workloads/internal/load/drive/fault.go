@@ -233,7 +233,10 @@ func (r *FaultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 	// Consumers may receive again what they had not committed, so the ledger is told to expect redeliveries before and after
 	// the fault.
 	r.expectRedelivery(1)
-	r.expectReleaseAgain(f, target)
+	if mayLoseProgress(f, target) {
+		r.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Ledger.BeginCrash() })
+		defer r.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Ledger.EndCrash() })
+	}
 	if r.Plan.SkipFaultProbes { // nothing else shows a failover that is too short to stall the clients
 		r.expectRedelivery(maxFailoverRebalances)
 	}
@@ -277,7 +280,6 @@ func (r *FaultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 		endFault()
 	}
 	r.expectRedelivery(1)
-	r.expectReleaseAgain(f, target)
 
 	r.Events.Go(func() {
 		r.awaitRecovery(watch)
@@ -352,13 +354,11 @@ func (r *FaultRunner) expectRedelivery(limit int) {
 	})
 }
 
-// expectReleaseAgain tells the ledger if a fault may cost a broker its latest progress. A broker that shuts down cleanly saves
-// all of it, unless a replica takes over meanwhile.
-func (r *FaultRunner) expectReleaseAgain(f *faults.Fault, target failover.Target) {
+// mayLoseProgress reports whether a fault may make a broker release its last held-back messages again. A broker that shuts
+// down cleanly saves all its progress, but a replica that takes over has only a copy.
+func mayLoseProgress(f *faults.Fault, target failover.Target) bool {
 	isClean := f.Action == faults.Stop || f.Action == faults.Restart
-	if !isClean || len(target.Replicas) > 1 {
-		r.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Ledger.ExpectReleaseAgain() })
-	}
+	return !isClean || len(target.Replicas) > 1
 }
 
 // expectRedeliveryOnFailover tells the ledger to expect redeliveries whenever consumers find a new master, or find the

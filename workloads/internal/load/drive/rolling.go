@@ -27,7 +27,8 @@ import (
 //   - Under controllers, it hands over to a slave that has been restarted.
 //   - If there is another master, it becomes read-only, and is restarted when producers have moved and consumers have drained
 //     it. It accepts sends again when its slaves are back in sync. A master that waits for its slaves becomes read-only
-//     before the first of them stops, because its sends would fail without that slave.
+//     before the first of them stops, because its sends would fail without that slave. The next master stays writable until
+//     the producers have returned to this one, so that they can retry there while its JVM is still cold.
 //   - Otherwise the load has nowhere to go, and the master is simply restarted.
 //
 // Each restart of a node is an ordinary fault, and has its outages and its excuse like any other.
@@ -108,6 +109,8 @@ type procedure struct {
 	index     int // in Plan.RollingRestarts
 	restarted int // nodes so far
 	unloaded  int // how many of them were restarted after the load had ended
+
+	returnedAt time.Duration // by when all producers know the master that was last made writable
 }
 
 func (p *procedure) restartAll(ctx context.Context, isRollback bool) error {
@@ -199,6 +202,11 @@ func (p *procedure) handOver(ctx context.Context, master profiles.Node) error {
 
 // restartReadOnly restarts slaves and then their master, while producers send to the other masters.
 func (p *procedure) restartReadOnly(ctx context.Context, master profiles.Node, slaves []profiles.Node) error {
+	if !p.clock.WaitUntil(p.returnedAt) {
+		return errTooLate
+	}
+	p.faults.awaitProducers()
+
 	if err := p.cluster.SetReadOnly(ctx, master.Name, true); err != nil {
 		return err
 	}
@@ -221,6 +229,8 @@ func (p *procedure) restartReadOnly(ctx context.Context, master profiles.Node, s
 	if err := p.restartNodes(ctx, append(slaves, master)...); err != nil {
 		return err
 	}
+
+	p.returnedAt = p.clock.Elapsed() + wait
 	return p.cluster.SetReadOnly(ctx, master.Name, false)
 }
 
