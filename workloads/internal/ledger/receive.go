@@ -48,13 +48,7 @@ func (w *worker) recordDelivery(subscription *subscription, queue *queueState, r
 
 	offsetSeenBefore := false
 	if queue != nil && receipt.location.hasOffset() {
-		offsetSeenBefore = !queue.received.Add(receipt.location.Offset)
-		if isFirstDelivery || !offsetSeenBefore {
-			queue.recordFirstDelivery(receipt.location.Offset)
-		}
-		if queue.isRetry && !offsetSeenBefore && subscription.subscriber.maxReconsume > 0 {
-			w.checkRetryLimit(subscription, receipt)
-		}
+		offsetSeenBefore = w.recordOffset(subscription, queue, receipt, isFirstDelivery)
 	}
 
 	isDuplicate := false
@@ -76,6 +70,18 @@ func (w *worker) recordDelivery(subscription *subscription, queue *queueState, r
 		w.checkFetch(queue, receipt, offsetSeenBefore && isDuplicate)
 	}
 	return true
+}
+
+// recordOffset records the offset of a delivery in its queue, and reports whether the subscriber had received it before.
+func (w *worker) recordOffset(subscription *subscription, queue *queueState, receipt *receipt, isFirstDelivery bool) bool {
+	wasSeen := !queue.received.Add(receipt.location.Offset)
+	if isFirstDelivery || !wasSeen {
+		queue.recordFirstDelivery(receipt.location.Offset)
+	}
+	if queue.isRetry && !wasSeen && subscription.subscriber.maxReconsume > 0 {
+		w.checkRetryLimit(subscription, receipt)
+	}
+	return wasSeen
 }
 
 // dependsOnEarlierReceipts reports whether the checks of a first delivery need all earlier receipts. The order check compares
@@ -185,11 +191,7 @@ func (l *Ledger) explainRepeat(subscription *subscription, queue *queueState, re
 
 	if !isStoredCopy && subscription.takeRetry(seq) {
 		subscription.retried++
-
-		// A client retries by itself if it could not send the message back. A broker may have stored that retry nevertheless.
-		if offsetSeenBefore {
-			subscription.released.mayRepeat.Add(seq)
-		}
+		subscription.released.recordRetry(seq, offsetSeenBefore)
 		return true
 	}
 
@@ -200,7 +202,7 @@ func (l *Ledger) explainRepeat(subscription *subscription, queue *queueState, re
 		return true
 	}
 
-	if isFromNewOffset && subscription.wasHeldBack(receipt) && subscription.released.mayRepeat.Has(seq) {
+	if isFromNewOffset && subscription.mayBeReleasedAgain(receipt) {
 		queue.redelivered++
 		return true
 	}

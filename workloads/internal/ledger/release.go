@@ -8,7 +8,7 @@ import "time"
 //
 // Such a second copy is a redelivery if the message was sent before the crash, and the subscriber had not received it
 // commitDelay before. Any other copy is a duplicate: an old message after a crash, or any message after a clean restart.
-// The exception is a retry that the client has also made by itself; see Ledger.explainRepeat.
+// The exception is a retry that the client has also made by itself; see releaseState.recordRetry.
 
 // releaseState is what a subscription knows of its held-back messages.
 type releaseState struct {
@@ -74,4 +74,17 @@ func (r *releaseState) record(seq int64) {
 	if seq < r.sentAtCrash {
 		r.mayRepeat.Add(seq)
 	}
+}
+
+// recordRetry notes a retry. A client retries from the same offset if it could not send the message back, and a broker may
+// have stored that retry nevertheless.
+func (r *releaseState) recordRetry(seq int64, isFromSameOffset bool) {
+	if isFromSameOffset {
+		r.mayRepeat.Add(seq)
+	}
+}
+
+// mayBeReleasedAgain reports whether a second copy of the message of a delivery has a cause.
+func (s *subscription) mayBeReleasedAgain(receipt *receipt) bool {
+	return s.wasHeldBack(receipt) && s.released.mayRepeat.Has(receipt.sequence)
 }

@@ -51,11 +51,7 @@ func (s *Scheduler) Run(ctx context.Context) {
 // runTimed starts the selected events, each lead before it is due.
 func (s *Scheduler) runTimed(ctx context.Context, lead time.Duration, isSelected func(*workloads.Event) bool) {
 	for phase := range s.Clock.Phases {
-		if s.Clock.Phases[phase].Sequential {
-			continue
-		}
-
-		events := s.Clock.Phases[phase].Events
+		events := timedEvents(&s.Clock.Phases[phase])
 		if len(events) > 0 && !s.Clock.AwaitLayout(phase) {
 			return
 		}
@@ -79,6 +75,13 @@ func (s *Scheduler) runTimed(ctx context.Context, lead time.Duration, isSelected
 			}
 		}
 	}
+}
+
+func timedEvents(phase *workloads.Phase) []workloads.Event {
+	if phase.Sequential {
+		return nil
+	}
+	return phase.Events
 }
 
 // runSequences carries out the sequential phases, and ends each after its last event.
