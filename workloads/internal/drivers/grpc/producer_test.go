@@ -169,7 +169,8 @@ func TestEncoding(t *testing.T) {
 		c.m.Body = body
 		c.want.BornTimestamp = timestamppb.New(now)
 		c.want.BodyEncoding = v2.Encoding_IDENTITY
-		if r := send(c.m); r.MessageID == "" || r != (driver.Result{Queue: -1, Offset: -1, MessageID: r.MessageID}) {
+		r := send(c.m)
+		if r.MessageID == "" || r != (driver.Result{Queue: -1, Offset: -1, MessageID: r.MessageID, IsUniqueKey: true}) {
 			t.Fatalf("%+v", r)
 		}
 

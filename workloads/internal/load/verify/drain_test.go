@@ -11,7 +11,7 @@ import (
 func TestDrainIgnoresStalls(t *testing.T) {
 	t.Parallel()
 
-	var d Drain
+	d := Drain{events: new(collect.EventLog)}
 	for _, at := range []time.Duration{
 		10 * time.Second, 10*time.Second + collect.ShortRound, 70 * time.Second, 70*time.Second + collect.ShortRound,
 	} {
