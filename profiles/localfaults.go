@@ -70,7 +70,7 @@ func (c *localCluster) relayPorts(slot *nodeSlot, process *nodeProcess, mainPort
 	start := time.Now()
 	terminating := process.terminating
 	for {
-		listening := chaos.ListeningPorts(process.PID())
+		listening := c.findListeners(slot, mainPort, onFailure)
 		listensOnAll := !slices.ContainsFunc(slot.portOffsets, func(offset int) bool { return !listening[mainPort+offset] })
 		open := c.mirrorPorts(slot, mainPort, listening, onFailure)
 		if slot.servesClients(mainPort, open) && !isClosed(process.reachable) {
@@ -94,6 +94,21 @@ func (c *localCluster) relayPorts(slot *nodeSlot, process *nodeProcess, mainPort
 		case <-time.After(interval):
 		}
 	}
+}
+
+// findListeners returns the ports of a node on which it listens.
+func (c *localCluster) findListeners(slot *nodeSlot, mainPort int, onFailure func(error)) map[int]bool {
+	listening := map[int]bool{}
+	for _, offset := range slot.portOffsets {
+		port := mainPort + offset
+
+		var err error
+		if listening[port], err = c.relay.IsListening(slot.sandbox, port); err != nil {
+			onFailure(i18n.Errorf("relaying port %d of %s: %w", port, slot.spec.Name, err))
+		}
+	}
+
+	return listening
 }
 
 // mirrorPorts opens the ports of a node in the relay on which the node is listening, and closes the others. It returns

@@ -5,14 +5,12 @@ package chaos
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"net"
 	"net/netip"
 	"syscall"
 	"time"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"rmqbench/internal/i18n"
@@ -65,24 +63,28 @@ func (s *Sandbox) dial(port int) (*net.TCPConn, error) {
 	return dialer.DialTCP(context.Background(), "tcp4", netip.AddrPort{}, node)
 }
 
-// ListeningPorts returns the TCP ports with a listener in the network namespace of a process.
-func ListeningPorts(pid int) map[int]bool {
-	dir, err := procfs.NewFS(fmt.Sprintf("/proc/%d", pid))
+// isListening reports whether a process inside the sandbox listens on a TCP port.
+//
+// Sockets with SO_REUSEADDR may share a port unless one of them listens. Go, Java and Erlang set that option on their
+// listeners, so binding the port for a moment detects a listener, and does not keep one from starting. The table in
+// /proc/net/tcp would cost milliseconds, because the kernel scans the sockets of all namespaces for it.
+func (s *Sandbox) isListening(port int) (_ bool, err error) {
+	var probe int
+	s.Do(func() { probe, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0) })
 	if err != nil {
-		return nil // the process has exited
+		return false, err
+	}
+	defer unix.Close(probe) //nolint:errcheck // nothing was written
+
+	if err := unix.SetsockoptInt(probe, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+		return false, err
 	}
 
-	// Both fail if the process exits now, and the second without IPv6.
-	v4, _ := dir.NetTCP()  //nolint:staticcheck // netlink, its replacement, sees only the caller's namespace
-	v6, _ := dir.NetTCP6() //nolint:staticcheck // the same
-	ports := map[int]bool{}
-	for _, socket := range append(v4, v6...) {
-		if socket.St == unix.BPF_TCP_LISTEN {
-			ports[int(socket.LocalPort)] = true
-		}
+	err = unix.Bind(probe, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port})
+	if errors.Is(err, unix.EADDRINUSE) {
+		return true, nil
 	}
-
-	return ports
+	return false, err
 }
 
 // setPacketLoss makes a socket drop a share of the packets that it receives, from 0 to 1. It attaches

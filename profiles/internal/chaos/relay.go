@@ -85,6 +85,16 @@ func NewRelay(nodes []*Sandbox) *Relay {
 	return r
 }
 
+// IsListening reports whether a node listens on a port of its own namespace. It is false once the relay is closed.
+func (r *Relay) IsListening(node *Sandbox, port int) (bool, error) {
+	if !r.beginDial() {
+		return false, nil
+	}
+
+	defer r.dialing.Done()
+	return node.isListening(port)
+}
+
 // SetPortOpen makes a port of a node reachable from all other namespaces, or closes it. The caller
 // must close it while the node does not listen, so that connections are refused and not accepted.
 func (r *Relay) SetPortOpen(node *Sandbox, port int, open bool) error {

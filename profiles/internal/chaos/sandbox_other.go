@@ -24,8 +24,7 @@ func Unsupported(a faults.Action) i18n.Message {
 // NewSandbox fails, because sandboxes need Linux. The rest of this file is therefore never called.
 func NewSandbox(Options) (*Sandbox, error) { return nil, errNeedsLinux }
 
-// ListeningPorts needs Linux.
-func ListeningPorts(int) map[int]bool { return nil }
+func (*Sandbox) isListening(int) (bool, error) { return false, errNeedsLinux }
 
 func (*Sandbox) dial(int) (*net.TCPConn, error) { return nil, errNeedsLinux }
 
