@@ -7,6 +7,7 @@ kind: go
 settings:                       # of every broker
   brokerClusterName: DefaultCluster
   brokerRole: ASYNC_MASTER
+  totalReplicas: 2              # after a crash, a master first takes back what only its slave still has
   flushDiskType: ASYNC_FLUSH
   autoCreateTopicEnable: true
 nodes:

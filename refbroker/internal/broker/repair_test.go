@@ -188,6 +188,76 @@ func TestSafeGroupRepairsMaster(t *testing.T) {
 	}
 }
 
+// syncPairConfigs returns the configs of a SYNC_MASTER and its slave, and starts their name server.
+func syncPairConfigs(t *testing.T) (master, slave Config) {
+	names := brokertest.StartNameServer(t)
+	for _, cfg := range []*Config{&master, &slave} {
+		*cfg = brokertest.Config(storetest.TempDir(t))
+		brokertest.OwnAddress(t)(cfg)
+		brokertest.WithNameServer(names, withRepairSettings)(cfg)
+	}
+
+	master.BrokerRole = config.RoleSyncMaster
+	master.InSyncReplicas = 2
+	brokertest.AsSlave(&slave)
+	slave.SlaveSyncInterval = 20
+	return master, slave
+}
+
+// startWithoutRole starts a broker, and does not wait long for it to take its role.
+func startWithoutRole(t *testing.T, cfg Config) *connectedBroker {
+	b, err := New(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	b.roleWait /= 100
+	if err := b.Start(); err != nil {
+		t.Fatal(err)
+	}
+	return newConnected(t, b)
+}
+
+// TestPowerCutOfMasterAndSlave: the master has lost the end of its log, which leaves no damage, and starts before its slave.
+func TestPowerCutOfMasterAndSlave(t *testing.T) {
+	t.Parallel()
+
+	masterCfg, slaveCfg := syncPairConfigs(t)
+	master := startWith(t, masterCfg)
+	slave := startWith(t, slaveCfg)
+	awaitSlave := func() {
+		eventually.True(t, "the slave follows", func() bool { return master.isMaster() && master.b.ha.Status().InSync == 1 })
+	}
+	awaitSlave()
+
+	// The copy is what a power cut leaves if nothing more is flushed.
+	master.Send("T", 0, "flushed", "")
+	master.kill()
+	flushed := t.TempDir()
+	abortFile := filepath.Join(flushed, "abort")
+	err := errors.Join(os.CopyFS(flushed, os.DirFS(masterCfg.StorePathRootDir)), os.WriteFile(abortFile, nil, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	master = startWith(t, masterCfg)
+	awaitSlave()
+	master.Send("T", 0, "only replicated", "")
+	sent := master.PullAll("T", 0, 2)
+	master.kill()
+	slave.kill()
+
+	err = errors.Join(os.RemoveAll(masterCfg.StorePathRootDir), os.CopyFS(masterCfg.StorePathRootDir, os.DirFS(flushed)))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	master = startWithoutRole(t, masterCfg)
+	startWith(t, slaveCfg)
+	awaitSlave()
+	master.wantIntact(sent)
+}
+
 // TestSyncMasterRepairsFromSlave: damage in the log of a killed master does not truncate it. The master waits for its slave,
 // which then follows it again.
 func TestSyncMasterRepairsFromSlave(t *testing.T) {
@@ -196,22 +266,7 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 	for _, dispatched := range []bool{true, false} {
 		t.Run(fmt.Sprint("dispatched=", dispatched), func(t *testing.T) {
 			t.Parallel()
-			names := brokertest.StartNameServer(t)
-			configure := func(change func(*Config)) Config {
-				cfg := brokertest.Config(storetest.TempDir(t))
-				brokertest.OwnAddress(t)(&cfg)
-				brokertest.WithNameServer(names, withRepairSettings)(&cfg)
-				change(&cfg)
-				return cfg
-			}
-			masterCfg := configure(func(c *Config) {
-				c.BrokerRole = config.RoleSyncMaster
-				c.InSyncReplicas = 2
-			})
-			slaveCfg := configure(func(c *Config) {
-				brokertest.AsSlave(c)
-				c.SlaveSyncInterval = 20
-			})
+			masterCfg, slaveCfg := syncPairConfigs(t)
 			master := startWith(t, masterCfg)
 			slave := startWith(t, slaveCfg)
 			awaitSlave := func() {
@@ -232,15 +287,7 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 			}
 			flipBit(t, &masterCfg, sent[100].PhysicalOffset+bodyOffset)
 
-			b, err := New(masterCfg, slog.New(slog.DiscardHandler))
-			if err != nil {
-				t.Fatal(err)
-			}
-			b.roleWait /= 100
-			if err := b.Start(); err != nil {
-				t.Fatal(err)
-			}
-			master = newConnected(t, b)
+			master = startWithoutRole(t, masterCfg)
 			if got := master.Pull(brokertest.PullHeader("reader", "T", 0, 100, 0, "*")); len(got.Messages) > 0 ||
 				got.Header.NextBeginOffset != 100 {
 				t.Errorf("a pull of the damaged message gets %v %q, and continues at %d", got.Code, got.Bodies(), got.Header.NextBeginOffset)

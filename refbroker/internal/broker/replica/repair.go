@@ -29,6 +29,9 @@ const (
 	memberGroupTimeout = 500 * time.Millisecond
 )
 
+// errAwaitsSlave delays the promotion of a master that has crashed.
+var errAwaitsSlave = errors.New("the log may have lost its end")
+
 // repairer repairs the store for the broker's lifetime.
 type repairer struct {
 	*Service
@@ -58,7 +61,7 @@ func (r *repairer) run(promoted chan<- error) {
 		// The same failure recurs several times a second for as long as a replica is absent, so only a new one is logged.
 		if err != nil && ctx.Err() == nil && err.Error() != lastLogged {
 			lastLogged = err.Error()
-			r.Log.Error("THE STORE IS DAMAGED, and whatever needs that part of it waits for the repair", "err", err)
+			r.logWait(err)
 		}
 
 		// The pause follows a success too, because stalled readers repeat their reports and would keep this loop spinning.
@@ -79,11 +82,19 @@ func (r *repairer) run(promoted chan<- error) {
 	}
 }
 
-// tryPromotion promotes a configured master. If damage prevents that, it returns the reason, and must be called again after
-// the next repair. Any other result is final, and is sent to promoted.
+func (r *repairer) logWait(reason error) {
+	if errors.Is(reason, errAwaitsSlave) && !r.Store.LostFiles() {
+		r.Log.Warn("this master has crashed, and waits for its slaves before it accepts messages", "reason", reason)
+		return
+	}
+	r.Log.Error("THE STORE IS DAMAGED, and whatever needs that part of it waits for the repair", "err", reason)
+}
+
+// tryPromotion promotes a configured master. If damage or an absent slave prevents that, it returns the reason, and must be
+// called again after the next repair. Any other result is final, and is sent to promoted.
 func (r *repairer) tryPromotion(ctx context.Context, promoted chan<- error) (damageErr error) {
 	err := r.promote(ctx)
-	if errors.Is(err, store.ErrDamaged) {
+	if errors.Is(err, store.ErrDamaged) || errors.Is(err, errAwaitsSlave) {
 		r.waiting.Store(true)
 		return err
 	}
@@ -106,9 +117,11 @@ func (r *repairer) promote(ctx context.Context) error {
 			err = errors.Join(err, r.Store.Extend(ctx, slave))
 		}
 
-		// Files of the log are known to be lost, so a slave that has not responded is worth waiting for, but not forever.
-		if err != nil && r.Store.LostFiles() && time.Since(r.damagedSince) < absentSlaveTimeout {
-			return fmt.Errorf("the log has lost its end: %w: %w", store.ErrDamaged, err)
+		// A slave that has not responded is worth waiting for, but not forever, if files are known to be lost, or if the settings
+		// rely on a slave. A power cut leaves no trace of what it took, and may have stopped the slaves as well.
+		mayNeedSlave := r.Store.LostFiles() || r.Config.Get().ExpectedReplicas() > 1
+		if err != nil && mayNeedSlave && time.Since(r.damagedSince) < absentSlaveTimeout {
+			return fmt.Errorf("%w: %w", errAwaitsSlave, err)
 		}
 	}
 
