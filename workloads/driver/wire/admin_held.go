@@ -42,6 +42,8 @@ const (
 	clockStepMargin = time.Minute
 	// maxHeldRecords bounds the work on a cluster whose system topics are filled by others.
 	maxHeldRecords = 2_000_000
+	// viewBatch is how many records viewRecords has in memory. Each may have 4 MiB.
+	viewBatch = 64
 )
 
 // HeldMessages implements driver.HeldReader.
@@ -264,8 +266,8 @@ func (r *heldReader) readTimerProgress(ctx context.Context, broker admin.Client,
 	return topic, err
 }
 
-// addQueues adds the queues of a topic. A topic without a config may have records all the same, for
-// example on a new master. They cannot be pulled, so they cause an error later.
+// addQueues adds the queues of a topic. A topic without a config may have records all the same; see
+// viewRecords.
 func (r *heldReader) addQueues(ctx context.Context, topic heldTopic, brokerName, addr string) error {
 	stats, err := r.admin.Node(addr).TopicStats(ctx, topic.name)
 	if err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
@@ -295,9 +297,53 @@ func (r *heldReader) readRange(ctx context.Context, q heldQueue, end int64) erro
 	}
 
 	extent := protocol.TopicOffset{MinOffset: q.from, MaxOffset: end}
-	return r.admin.readRecords(ctx, protocol.ToolsGroup, q.routedQueue, extent, func(m *protocol.Message) error {
-		return q.add(m, q.BrokerName)
-	})
+	add := func(m *protocol.Message) error { return q.add(m, q.BrokerName) }
+
+	err := r.admin.readRecords(ctx, protocol.ToolsGroup, q.routedQueue, extent, add)
+	if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
+		return r.admin.viewRecords(ctx, q.routedQueue, extent, add)
+	}
+	return err
+}
+
+// viewRecords is readRecords for a topic that has no config, and so cannot be pulled. That is so for the timer's topic before
+// 5.3.1, and may be so for any system topic on a new master. It needs a request for each record.
+func (a *Admin) viewRecords(ctx context.Context, q routedQueue, extent protocol.TopicOffset, f func(*protocol.Message) error) error {
+	broker := a.Node(q.Addr)
+	for at := extent.MinOffset; at < extent.MaxOffset; {
+		entries, err := broker.ConsumeQueue(ctx, &protocol.QueryConsumeQueueRequestHeader{
+			Topic:   q.Topic,
+			QueueID: q.QueueID,
+			Index:   at,
+			Count:   int32(min(viewBatch, extent.MaxOffset-at)),
+		})
+		if err != nil {
+			return err
+		}
+		if len(entries.QueueData) == 0 {
+			return i18n.Errorf("queue %d: no message at offset %d of %d (%s)", q.QueueID, at, extent.MaxOffset, "QUERY_CONSUME_QUEUE")
+		}
+
+		records := make([][]byte, len(entries.QueueData))
+		err = driver.ForEach(ctx, len(records), maxConcurrent, func(ctx context.Context, i int) error {
+			header := &protocol.ViewMessageRequestHeader{Topic: q.Topic, Offset: entries.QueueData[i].PhysicOffset}
+			resp, err := broker.Do(ctx, protocol.NewRequest(protocol.CodeViewMessageByID, header))
+			if err == nil {
+				records[i] = resp.Body
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+
+		if err := protocol.DecodeMessages(slices.Concat(records...), f); err != nil {
+			return i18n.Errorf("queue %d: %w", q.QueueID, err)
+		}
+		at += int64(len(records))
+	}
+
+	return nil
 }
 
 // addDiverted takes a record that a broker will store again in the topic that its REAL_TOPIC names.

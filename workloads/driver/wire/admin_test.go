@@ -341,3 +341,52 @@ func TestDeletionWaitsOnceForAFrozenMaster(t *testing.T) {
 		t.Errorf("after %s: %v; %v", took, first, second)
 	}
 }
+
+// Before 5.3.1, the timer's topic has no config, so a broker refuses to pull from it.
+func TestHeldRecordsOfTopicWithoutConfig(t *testing.T) {
+	t.Parallel()
+
+	const recordSize = 100
+	f := newFakeCluster(t)
+	f.override(func(r *remoting.Request) bool {
+		switch r.Code {
+		case protocol.CodePullMessage:
+			r.Reply(&protocol.Command{Status: protocol.RespTopicNotExist})
+		case protocol.CodeQueryConsumeQueue:
+			var body protocol.ConsumeQueueBody
+			for i := range number(r, "count") {
+				body.QueueData = append(body.QueueData, protocol.ConsumeQueueData{PhysicOffset: (number(r, "index") + i) * recordSize})
+			}
+			r.Reply(&protocol.Command{Body: protocol.Marshal(&body)})
+		case protocol.CodeViewMessageByID:
+			record := protocol.Message{Topic: protocol.TopicTimer, QueueOffset: number(r, "offset") / recordSize}
+			record.BornHost = fakeHost
+			record.StoreHost = fakeHost
+			r.Reply(&protocol.Command{Body: protocol.AppendMessage(nil, &record)})
+		default:
+			return false
+		}
+		return true
+	})
+
+	a, err := NewAdmin(f.options())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+
+	const from, end = 5, 5 + 2*viewBatch + 1
+	next := int64(from)
+	queue := heldQueue{routedQueue: routedQueue{Addr: f.options().NameServers[0]}, from: from}
+	queue.add = func(m *protocol.Message, _ string) error {
+		if m.QueueOffset != next {
+			t.Errorf("record %d, want %d", m.QueueOffset, next)
+		}
+		next++
+		return nil
+	}
+
+	if err := (&heldReader{admin: a}).readRange(t.Context(), queue, end); err != nil || next != end {
+		t.Errorf("read up to %d of %d, error %v", next, end, err)
+	}
+}

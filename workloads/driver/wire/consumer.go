@@ -49,6 +49,7 @@ type consumer struct {
 	cancel        context.CancelFunc
 	hasCrashed    atomic.Bool
 	needRebalance chan struct{} // triggers a route update and a rebalance
+	lostBroker    chan struct{} // the same after a failed request, unless a rebalance has just failed too
 	needHeartbeat chan struct{}
 	work          chan workItem
 	locating      chan struct{} // one element for each query of a start offset
@@ -143,6 +144,7 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 		started:       time.Now(),
 		ready:         make(chan struct{}),
 		needRebalance: make(chan struct{}, 1),
+		lostBroker:    make(chan struct{}, 1),
 		needHeartbeat: make(chan struct{}, 1),
 		work:          make(chan workItem, max(1, cfg.Threads)),
 		retryRoute:    &route{},
@@ -241,11 +243,16 @@ func (c *consumer) maintain() {
 	defer retry.Stop()
 	defer relock.Stop()
 
+	// While a broker is away, each of the member's queues there fails again and again. They share one backoff, or the load
+	// on the name servers would grow with the number of queues.
 	var rebalances backoff
+	var backoffEnd time.Time
 	rebalance := func() {
 		if c.runStep(driver.OpMembership, c.rebalance) != nil {
+			backoffEnd = time.Now().Add(rebalances.next(c.backoff))
 			retry.Reset(rebalances.next(rebalanceRetry))
 		} else {
+			backoffEnd = time.Time{}
 			rebalances.reset()
 		}
 	}
@@ -268,6 +275,11 @@ func (c *consumer) maintain() {
 		case <-lockTicks:
 		case <-relock.C:
 		case <-c.needRebalance:
+			rebalance()
+		case <-c.lostBroker:
+			if time.Now().Before(backoffEnd) {
+				continue
+			}
 			rebalance()
 		case <-retry.C:
 			rebalance()

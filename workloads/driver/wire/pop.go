@@ -201,7 +201,7 @@ func (p *popper) handleFailure(err error) bool {
 	p.consumer.reportError(driver.OpPop, err)
 	driver.Notify(p.consumer.needHeartbeat)
 	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
-		driver.Notify(p.consumer.needRebalance)
+		driver.Notify(p.consumer.lostBroker)
 	}
 	return driver.Sleep(p.ctx, p.retries.next(p.consumer.backoff))
 }

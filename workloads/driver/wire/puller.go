@@ -190,7 +190,7 @@ func (p *puller) findStartOffset() bool {
 		}
 
 		p.consumer.reportError(driver.OpQueryOffset, err)
-		driver.Notify(p.consumer.needRebalance)
+		driver.Notify(p.consumer.lostBroker)
 		if !p.sleep(p.retries.next(p.consumer.backoff)) {
 			return false
 		}
@@ -438,7 +438,7 @@ func (p *puller) handleFailure(err error) {
 		driver.Notify(p.consumer.needHeartbeat) // after a restart the broker does not know this member
 	} else if !errors.Is(err, remoting.ErrTimeout) {
 		driver.Notify(p.consumer.needHeartbeat)
-		driver.Notify(p.consumer.needRebalance)
+		driver.Notify(p.consumer.lostBroker)
 	}
 
 	p.consumer.reportError(driver.OpPull, err)
