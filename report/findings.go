@@ -71,7 +71,7 @@ func briefFinding(l locale.Language, f results.Finding, width int) string {
 			symptom = describeSize(l, *f.Size)
 		}
 	case results.CauseEvent: // the symptom may be that of another broker
-		symptom = l.Sprintf("after its interruption, %s", symptom)
+		symptom = l.Sprintf("after the interruption, %s", symptom)
 	}
 
 	switch {

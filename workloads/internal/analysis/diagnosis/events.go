@@ -214,7 +214,7 @@ func (t *trouble) isDueToEvent(bySamples candidate) bool {
 func (e *knownEvent) explain(f results.Finding) results.Finding {
 	f.Evidence = i18n.Sprintf("this began during an event: %s", e.description).And(f.Evidence)
 	if e.isAt(f.Where) {
-		f.What = i18n.Sprintf("after its interruption, %s", f.What)
+		f.What = i18n.Sprintf("after the interruption, %s", f.What)
 	} else {
 		f.What = i18n.Sprintf("its interruption affects %s, where %s", f.Where, f.What)
 	}

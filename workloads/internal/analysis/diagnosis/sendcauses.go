@@ -67,9 +67,27 @@ func (r *sendReview) firstInquiry(steps []func() *inquiry) (q *inquiry) {
 
 // mainError returns the most frequent error of the sends, or "" if their failures are not the symptom.
 func (r *sendReview) mainError() string {
-	errors := r.sends.Errors
-	if !r.trouble.hasFailures() || len(errors) == 0 {
+	if !r.trouble.hasFailures() || len(r.sends.Errors) == 0 {
 		return ""
+	}
+
+	rejected := map[string]int64{}
+	notRejected := r.trouble.own.errors
+	for _, rejection := range r.phase.run.Rejections {
+		count := r.samples.rejections[rejection.Key()]
+		rejected[rejection.Name] += count
+		notRejected -= count
+	}
+
+	// A broker's errors are counted by name only for the whole phase, which may have had other troubles. The counts of the
+	// trouble's own intervals therefore bound them.
+	errors := map[string]int64{}
+	for name, inPhase := range r.sends.Errors {
+		inTrouble, isRejection := rejected[name]
+		if !isRejection {
+			inTrouble = max(0, notRejected)
+		}
+		errors[name] = min(inPhase, inTrouble)
 	}
 	return slices.MaxFunc(sortedKeys(errors), func(a, b string) int { return cmp.Compare(errors[a], errors[b]) })
 }

@@ -48,6 +48,14 @@ func TestSymptomsAndTheirCauses(t *testing.T) {
 		"a rejection that nobody knows": {func(m *model) {
 			rejectAll(m, results.Rejection{Code: 77, Name: "code 77", Remark: "out of coffee"})
 		}, "failingSends 0-10: unexplained b", "out of coffee"},
+		"a full disk at another time of the phase": {func(m *model) {
+			rejectAll(m, results.Rejection{Code: 77, Name: "code 77", Remark: "out of coffee"})
+			m.b.diskUsed = 0.93
+			m.finish = func(run *results.Run, _ *results.Samples) {
+				run.Rejections = []results.Rejection{m.b.rejection, {Code: 14, Name: "SERVICE_NOT_AVAILABLE"}}
+				run.Phases[0].Brokers[2].Errors["SERVICE_NOT_AVAILABLE"] = 5000
+			}
+		}, "failingSends 0-10: unexplained b", "out of coffee"},
 		"all brokers reject on a busy machine": {func(m *model) {
 			rejectAll(m, results.Rejection{Code: 1, Name: "SYSTEM_ERROR", Remark: "ClassCastException"})
 			m.a.rejected = m.b.rejected
