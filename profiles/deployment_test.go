@@ -78,7 +78,7 @@ func TestSlavesReachTheFirstOffsetOfTheirMaster(t *testing.T) {
 		behind        int
 	}{{-1, 50, 1}, {100, 90, 1}, {150, -1, 1}, {200, 190, 0}} {
 		g := Group{Master: "m", Replicas: []Replica{{Address: "m", Offset: tt.master}, {Address: "s", Offset: tt.slave}}}
-		if got := countBehind(g, ends); got != tt.behind {
+		if got := len(listBehind(g, ends)); got != tt.behind {
 			t.Errorf("%+v: %d are behind", tt, got)
 		}
 	}

@@ -84,12 +84,13 @@ func (c *localCluster) AwaitHealthy(ctx context.Context) error {
 	start := time.Now()
 	ends := map[string]int64{}
 	for {
-		pending := c.pendingAfterFault(ctx, ends)
+		node, pending := c.pendingAfterFault(ctx, ends)
 		switch {
 		case pending.IsZero():
 			return nil
 		case time.Since(start) > RecoveryTimeout:
-			return RecoveryError{i18n.Errorf("after %s, %s; the logs of the nodes are in %s", RecoveryTimeout, pending, c.opt.Dir)}
+			err := i18n.Errorf("after %s, %s; the logs of the nodes are in %s", RecoveryTimeout, pending, c.opt.Dir)
+			return RecoveryError{Node: node, Err: err}
 		}
 
 		select {
@@ -100,42 +101,51 @@ func (c *localCluster) AwaitHealthy(ctx context.Context) error {
 	}
 }
 
-// pendingAfterFault says what keeps the cluster from being healthy. ends has the offset that the slaves of each master
-// must reach, by the master's address. Under load they never reach its latest offset, so the first one is kept.
-func (c *localCluster) pendingAfterFault(ctx context.Context, ends map[string]int64) i18n.Message {
+// pendingAfterFault says what keeps the cluster from being healthy, and which node, if that is known. ends has the offset
+// that the slaves of each master must reach, by the master's address. Under load they never reach its latest offset, so
+// the first one is kept.
+func (c *localCluster) pendingAfterFault(ctx context.Context, ends map[string]int64) (node string, _ i18n.Message) {
 	nodes := c.Nodes()
 	if i := slices.IndexFunc(nodes, Node.IsDown); i >= 0 {
-		return i18n.Sprintf("%s is not running", nodes[i].Name)
+		return nodes[i].Name, i18n.Sprintf("%s is not running", nodes[i].Name)
 	}
 	if !c.profile.System.HasNameServers() {
-		return c.newInspector().Pending(ctx, nodes)
+		return "", c.newInspector().Pending(ctx, nodes)
 	}
 
 	// Name servers do not replicate, so one that was restarted knows nothing until the brokers register again.
 	for _, address := range c.NameServers() {
 		if pending := c.newInspectorAt([]string{address}).Pending(ctx, nodes); !pending.IsZero() {
-			return pending
+			return "", pending
 		}
 	}
 
 	roles, err := c.Roles(ctx)
 	if err != nil {
-		return i18n.Sprintf("the cluster does not respond (%s)", err)
+		return "", i18n.Sprintf("the cluster does not respond (%s)", err)
 	}
 
 	roles.Groups = slices.DeleteFunc(roles.Groups, func(g Group) bool { return len(g.Replicas) == 1 })
 	c.FetchOffsets(ctx, roles)
 	for _, g := range roles.Groups {
-		if behind := countBehind(g, ends); behind > 0 {
-			return i18n.Sprintf("%d of %d {replica|replicas} of %s are in sync", len(g.Replicas)-behind, len(g.Replicas), g.Name)
+		behind := listBehind(g, ends)
+		if len(behind) == 0 {
+			continue
 		}
+
+		if i := slices.IndexFunc(nodes, func(n Node) bool { return n.Address == behind[0] }); i >= 0 {
+			node = nodes[i].Name
+		}
+		inSync := len(g.Replicas) - len(behind)
+		return node, i18n.Sprintf("%d of %d {replica|replicas} of %s are in sync", inSync, len(g.Replicas), g.Name)
 	}
 
-	return i18n.None
+	return "", i18n.None
 }
 
-// countBehind returns how many replicas of a group are not known to have reached its offset in ends, which it adds if necessary.
-func countBehind(g Group, ends map[string]int64) (behind int) {
+// listBehind returns the addresses of a group's replicas that are not known to have reached its offset in ends, which it
+// adds if necessary.
+func listBehind(g Group, ends map[string]int64) (behind []string) {
 	for _, r := range g.Replicas {
 		if _, isKnown := ends[g.Master]; !isKnown && r.Address == g.Master && r.Offset >= 0 {
 			ends[g.Master] = r.Offset
@@ -145,7 +155,7 @@ func countBehind(g Group, ends map[string]int64) (behind int) {
 	end, isKnown := ends[g.Master]
 	for _, r := range g.Replicas {
 		if r.Address != g.Master && (!isKnown || r.Offset < end) {
-			behind++
+			behind = append(behind, r.Address)
 		}
 	}
 	return behind

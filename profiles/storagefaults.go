@@ -16,7 +16,8 @@ import (
 // RecoveryError means that a fault went as planned, and that nodes did not start again on their data, or did not rejoin
 // the cluster. That is a finding about the nodes, and not a failure to inject the fault.
 type RecoveryError struct {
-	Err error // the errors of the nodes, which quote the causes from their logs
+	Node string // that has not recovered; empty if the error does not single one out
+	Err  error  // the errors of the nodes, which quote the causes from their logs
 }
 
 func (e RecoveryError) Error() string { return e.Err.Error() }
@@ -133,5 +134,5 @@ func (c *localCluster) recoverNodes(slots []*nodeSlot) error {
 	if err == nil || errors.Is(err, errStopped) {
 		return err
 	}
-	return RecoveryError{err}
+	return RecoveryError{Err: err}
 }

@@ -110,12 +110,7 @@ phases:
 
 thresholds:
   - {threshold: send.errorRate < 100%, replacesDefault: true}     # no setting promises that a send succeeds
-  # A client may repeat the request for a retry, so only groups whose handlers never fail are checked for duplicates.
-  - sqlFilter.duplicated == 0
-  - pull.duplicated == 0
-  - expiry.duplicated == 0
-  - calendar.duplicated == 0
-  - accounting.duplicated == 0
+  - duplicated == 0
   - outOfOrderInQueue == 0
   - outage.consumers.max <= 10m       # fails for a queue that stalls for good, and not for a node that starts slowly
 limits: {lateness: 5s}

@@ -66,12 +66,6 @@ phases:
   drain: {duration: 3m}
 
 thresholds:
-  # A client may repeat the request for a retry, so only groups whose handlers never fail are checked for duplicates.
-  - backlog.duplicated == 0
-  - pull.duplicated == 0
-  - orderly.duplicated == 0
-  - expiry.duplicated == 0
-  - calendar.duplicated == 0
-  - accounting.duplicated == 0
+  - duplicated == 0
   - outOfOrderInQueue == 0
 limits: {lateness: 5s}

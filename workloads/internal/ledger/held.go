@@ -49,13 +49,76 @@ func (l *Ledger) NeedsHeld(read *ReadBack) (groups []int, isNeeded bool) {
 	return slices.Compact(groups), isNeeded || len(groups) > 0
 }
 
+// GroupsWithMissing returns the indices of the groups that miss a message.
+func (l *Ledger) GroupsWithMissing() (groups []int) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	for _, account := range l.accounts {
+		for i := range account.subscriptions {
+			if subscription := &account.subscriptions[i]; subscription.listMissing().Len() > 0 {
+				groups = append(groups, subscription.subscriber.group)
+			}
+		}
+	}
+
+	slices.Sort(groups)
+	return slices.Compact(groups)
+}
+
+// MayStillArrive reports whether the brokers hold any message that a group misses. If they hold none, waiting is of no
+// use. held may have been read while the members were consuming, because the answer proves no loss.
+func (l *Ledger) MayStillArrive(held *Held) bool {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	summarizer := newSummarizer(&l.state)
+	for producer, account := range l.accounts {
+		for i := range account.subscriptions {
+			subscription := &account.subscriptions[i]
+			forGroup, wasRead := held.ForGroup[subscription.subscriber.group]
+
+			for seq := range eachNumber(subscription.listMissing().Ranges()) {
+				if !wasRead || held.ForTopic[producer].Has(seq) {
+					return true
+				}
+				if !forGroup[producer].Has(seq) {
+					continue
+				}
+
+				// A broadcast group commits nothing, so the brokers hold its whole topic for it.
+				message := summarizer.describeMissing(account, subscription, seq)
+				if wasPassed := subscription.subscriber.isBroadcast() && message.isOvertakenBy(0); !wasPassed {
+					return true
+				}
+			}
+		}
+	}
+
+	return false
+}
+
+// listMissing returns the messages that the subscriber is still to receive, for the first time or as a retry.
+func (s *subscription) listMissing() *SequenceSet {
+	var awaited, missing SequenceSet
+	if !s.filterUnknown {
+		var undelivered SequenceSet
+		addRanges(&undelivered, s.account.acked.Minus(&s.seen))
+		addRanges(&awaited, undelivered.Minus(&s.excused))
+	}
+
+	awaited.Union(&s.pendingRetries)
+	addRanges(&missing, awaited.Minus(&s.dead))
+	return &missing
+}
+
 // awaitsBroker returns the missing messages that a broker is to hand to the subscriber when it chooses.
 func (s *subscription) awaitsBroker() *SequenceSet {
 	var awaited SequenceSet
 
 	// The brokers know nothing of a broadcast member's progress. After a rewind forwards, their progress
 	// has passed messages on purpose.
-	if s.subscriber.member >= 0 || s.subscriber.hasSkipped {
+	if s.subscriber.isBroadcast() || s.subscriber.hasSkipped {
 		return &awaited
 	}
 

@@ -71,6 +71,10 @@ func TestLostOnceProgressHasPassed(t *testing.T) {
 		s := newFixture(t, c.group)
 		c.run(s)
 
+		if c.held != nil && s.l.MayStillArrive(c.held) != (c.held != nothing) {
+			t.Errorf("%s: the drain waits although nothing is held, or the other way round", c.name)
+		}
+
 		read := &ReadBack{Found: c.found, Complete: true, Held: c.held}
 		if _, isNeeded := s.l.NeedsHeld(read); !isNeeded {
 			t.Errorf("%s: the brokers' progress is not asked for", c.name)
@@ -105,5 +109,33 @@ func TestHeldMessageHasNotDisappeared(t *testing.T) {
 	got := s.l.Finish([]bool{true})
 	if got.Disappeared != results.Counted(1) || s.l.MayBeHeldBack(0, 0) || !s.l.MayBeHeldBack(0, 1) {
 		t.Errorf("%v disappeared, want only message 0", got.Disappeared)
+	}
+}
+
+// Each member has received messages 0 and 2 of four. It has passed message 1, and may merely be behind with message 3.
+func TestBroadcastMemberThatPassesAMessage(t *testing.T) {
+	t.Parallel()
+
+	for wasIdle, wantLost := range map[bool]int64{true: 2, false: 0} {
+		s := newFixture(t, Group{Members: 2})
+		s.send(0, 4)
+		for member := range 2 {
+			for _, seq := range []int64{0, 2} {
+				_, received := s.at(seq)
+				s.l.RecordDelivery(member, received)
+			}
+		}
+
+		if s.l.MayStillArrive(&Held{ForTopic: setOf(), ForGroup: map[int][]SequenceSet{0: setOf(0, 1, 2)}}) {
+			t.Error("a message that the members have passed may still arrive")
+		}
+		if !s.l.MayStillArrive(&Held{ForTopic: setOf(), ForGroup: map[int][]SequenceSet{0: setOf(0, 1, 2, 3)}}) {
+			t.Error("the last message cannot arrive any more")
+		}
+
+		s.l.RecordReadBack(&ReadBack{Found: setOf(0, 1, 2, 3), Complete: true})
+		if got := s.l.Finish([]bool{wasIdle}); got.Lost != wantLost || got.Left != 4-wantLost {
+			t.Errorf("idle %t: %d lost and %d left, want %d lost", wasIdle, got.Lost, got.Left, wantLost)
+		}
 	}
 }

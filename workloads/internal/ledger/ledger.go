@@ -145,7 +145,8 @@ type Ledger struct {
 	now int64 // Unix nanoseconds of the last tick or event
 
 	releasesRotatedAt time.Time // see rotateReleases
-	openCrashes       int       // see BeginCrash
+	openFaults        int       // see BeginFault
+	openCrashes       int       // among openFaults
 }
 
 // New returns an empty ledger.

@@ -267,6 +267,8 @@ func (t *tracer) traceLost(lost *lostMessage) (write history.LogWrite, isTraced 
 	switch first := t.suspects.reused[lost.at]; {
 	case subscription.account.gone.Has(lost.sequence):
 		return write, true
+	case first == t.messageNumber(subscription.account, lost.sequence): // shows the same if the read-back has failed
+		return write, true
 	case lost.at.offset < 0:
 		write.Fate = history.Unlocated
 		return write, true

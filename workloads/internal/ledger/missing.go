@@ -178,6 +178,9 @@ func (s *summarizer) isLost(message *missingMessage) bool {
 	case !subscriber.consumedAll:
 		// The subscriber may merely be behind.
 		return false
+	case subscriber.isBroadcast():
+		// A member fetches each queue in order. Its own position is therefore the only evidence, and is enough.
+		return message.isOvertakenBy(0) && !message.isDeferred()
 	case !s.state.readBack:
 		// The subscriber has no lag, but a message that the broker holds back is not part of the lag.
 		return !message.isDeferred()

@@ -62,7 +62,8 @@ func (w *worker) recordDelivery(subscription *subscription, queue *queueState, r
 		isDuplicate = !w.explainRepeat(subscription, queue, receipt, offsetSeenBefore)
 	}
 
-	if !isDuplicate && !offsetSeenBefore && subscription.wasHeldBack(receipt) {
+	mayBeReleasedAgain := subscription.wasHeldBack(receipt) || subscription.subscriber.isPOP()
+	if !isDuplicate && !offsetSeenBefore && mayBeReleasedAgain {
 		subscription.released.record(seq)
 	}
 

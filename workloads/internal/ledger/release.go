@@ -8,7 +8,12 @@ import "time"
 //
 // Such a second copy is a redelivery if the message was sent before the crash, and the subscriber had not received it
 // commitDelay before. Any other copy is a duplicate: an old message after a crash, or any message after a clean restart.
-// The exception is a retry that the client has also made by itself; see releaseState.recordRetry.
+// A popped message counts as held back too, because the broker releases it again if it has lost the acknowledgement.
+//
+// A client can also cause a second copy of a retry. If its request for the retry gets no response, it asks again or retries
+// by itself, although the broker may have stored the retry. Any fault, also a clean restart, therefore permits copies of the
+// messages that await a retry when it begins, or whose handlers fail before it ends. Without a fault, only a retry in place
+// shows that the request has failed (releaseState.recordRetry).
 
 // releaseState is what a subscription knows of its held-back messages.
 type releaseState struct {
@@ -17,22 +22,36 @@ type releaseState struct {
 	sentAtCrash int64 // account.nextSequence at the last crash
 }
 
-// BeginCrash records a fault in which a broker may lose its latest progress through the messages that it holds back.
-func (l *Ledger) BeginCrash() {
+// BeginFault records a fault. isCrash means that a broker may lose its latest progress through the messages that it holds back.
+func (l *Ledger) BeginFault(isCrash bool) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	l.openCrashes++
-	l.allowReleases()
+	l.openFaults++
+	for _, account := range l.accounts {
+		for i := range account.subscriptions {
+			subscription := &account.subscriptions[i]
+			subscription.released.mayRepeat.Union(&subscription.pendingRetries)
+		}
+	}
+
+	if isCrash {
+		l.openCrashes++
+		l.allowReleases()
+	}
 }
 
-// EndCrash records the end of a fault that BeginCrash has recorded. The broker may have saved no progress since then.
-func (l *Ledger) EndCrash() {
+// EndFault records the end of a fault, with the same argument as BeginFault. A crashed broker may have saved no progress
+// since then.
+func (l *Ledger) EndFault(isCrash bool) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	l.openCrashes--
-	l.allowReleases()
+	l.openFaults--
+	if isCrash {
+		l.openCrashes--
+		l.allowReleases()
+	}
 }
 
 func (l *Ledger) allowReleases() {

@@ -26,14 +26,14 @@ func TestReleasedAgain(t *testing.T) {
 	s.pass(10 * time.Second)
 
 	// The broker goes on during the fault, as with a full disk, but saves no progress.
-	s.l.BeginCrash()
+	s.l.BeginFault(true)
 	s.send(during, during+1)
 	s.get(during, during+1, First)
 	id, _ := s.at(during)
 	s.l.RecordHandlerFailure(0, id)
 	s.retry(during, 8, Retried)
 	s.pass(time.Minute)
-	s.l.EndCrash()
+	s.l.EndFault(true)
 
 	s.retry(late, 4, Retried) // it was released before the crash, but the group was behind
 
@@ -58,4 +58,48 @@ func TestRetryAfterFailedSendBack(t *testing.T) {
 		t.Errorf("the client's own retry is %d", got)
 	}
 	s.retry(0, 0, Redelivered)
+}
+
+// A client repeats a send-back whose response a restart has cut off. A clean restart excuses no other copy.
+func TestRetryStoredTwiceInCleanRestart(t *testing.T) {
+	t.Parallel()
+
+	const retriedBefore, pending, during, after = 0, 1, 2, 3
+	s := newFixture(t, Group{})
+	s.send(0, 4)
+	s.get(0, 4, First)
+
+	s.fail(retriedBefore)
+	s.retry(retriedBefore, 0, Retried)
+	s.fail(pending)
+	s.l.BeginFault(false)
+	s.fail(during)
+	s.retry(during, 1, Retried)
+	s.l.EndFault(false)
+	s.fail(after)
+
+	s.retry(pending, 2, Retried)
+	s.retry(after, 3, Retried)
+	s.retry(pending, 4, Redelivered)
+	s.retry(during, 5, Redelivered)
+	s.retry(retriedBefore, 6, Duplicated)
+	s.retry(after, 7, Duplicated)
+}
+
+// A broker that has lost an acknowledgement may revive the message long after its restart.
+func TestPoppedMessageRevivedLateAfterCrash(t *testing.T) {
+	t.Parallel()
+
+	const old, recent = 0, 1
+	s := newFixture(t, Group{InvisibleTime: time.Second})
+	s.send(0, 2)
+	s.get(old, old+1, First)
+	s.pass(time.Minute)
+	s.get(recent, recent+1, First)
+
+	s.l.BeginFault(true)
+	s.l.EndFault(true)
+	s.pass(time.Minute)
+	s.retry(recent, 0, Redelivered)
+	s.retry(old, 1, Duplicated)
 }

@@ -32,7 +32,8 @@ type subscriber struct {
 	// was popped and not acked again later, however far it has advanced. A group with members outside the run does not
 	// see what those have received.
 	hasNoPosition bool
-	// consumedAll means that no lag was left when the run ended.
+	// consumedAll means that no lag was left when the run ended. The brokers do not know the lag of a broadcast member, so
+	// there it means only that the member had handled all that it had fetched.
 	consumedAll bool
 	// away means that the plan kept the subscriber from consuming when the run ended.
 	away bool
@@ -124,6 +125,8 @@ func (s *subscriber) displayName() string {
 }
 
 func (s *subscriber) isPOP() bool { return s.invisibleTime > 0 }
+
+func (s *subscriber) isBroadcast() bool { return s.member >= 0 }
 
 // hasFilter reports whether the subscriber has a filter that the ledger can evaluate.
 func (s *subscriber) hasFilter() bool { return s.filter != nil || s.match != nil }

@@ -78,8 +78,12 @@ func (w *waitState) activate(path *waitPath) {
 
 // followAck notes an acknowledged message that a subscription selects.
 func (l *Ledger) followAck(subscription *subscription, seq int64, where location, dueStep int64) {
+	// An undecided transaction has no certain due time, because a broker starts its checks again after a restart, and repeats
+	// an unanswered one only in its next scan.
+	isUndecided := subscription.account.transactional && dueStep != 0
+
 	// An acknowledgement may have lost its location to Entries.sampleLocations.
-	if where.Broker < 0 || subscription.filterUnknown {
+	if where.Broker < 0 || subscription.filterUnknown || isUndecided {
 		return
 	}
 
@@ -140,7 +144,7 @@ func (l *Ledger) KnowsSelection(subscriber int) bool {
 type WaitRound struct {
 	Start time.Time     // of the load
 	Now   time.Duration // since Start
-	// DueTimesKnown says that delayed messages and undecided transactions can be followed.
+	// DueTimesKnown says that delayed messages can be followed.
 	DueTimesKnown bool
 	// IsLast asks for the spans that have not ended.
 	IsLast bool

@@ -303,6 +303,9 @@ func (w *worker) applyReceipt(receipt *receipt) (done bool) {
 	case !isForeign:
 		subscription.recordHandlerFailure(receipt.sequence)
 		subscription.dateFailure(receipt)
+		if w.openFaults > 0 {
+			subscription.released.mayRepeat.Add(receipt.sequence)
+		}
 	}
 
 	return true

@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -69,5 +70,54 @@ func TestDrainAwaitsCommitsWithoutConsumers(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// holdingBroker has lost message 0, or holds it back for ever.
+type holdingBroker struct {
+	fakeAdmin
+	holds bool
+	first *driver.Received
+}
+
+func (a *holdingBroker) plant(m *driver.Message) anomaly {
+	if m.Sequence != 0 {
+		return noAnomaly
+	}
+	a.first = &driver.Received{Body: slices.Clone(m.Body)}
+	return lose
+}
+
+func (a *holdingBroker) Messages(_ context.Context, _ string, f func(*driver.Received)) error {
+	for _, message := range a.t.storedMessages() {
+		f(message)
+	}
+	return nil
+}
+
+func (a *holdingBroker) HeldMessages(_ context.Context, _ driver.HeldQuery, f func(string, *driver.Received)) error {
+	if a.holds {
+		f("", a.first)
+	}
+	return nil
+}
+
+func TestDrainAfterFaultWaitsOnlyForWhatIsHeld(t *testing.T) {
+	t.Parallel()
+
+	const workload = `phases:
+  faults: {arrivals: 1/s, sequence: [{after: 3s, fault: {kill: a, for: 2s}}]}
+  drain: {duration: 2m}`
+
+	for holds, want := range map[bool]time.Duration{false: 10 * time.Second, true: 2 * time.Minute} {
+		run, _ := newMaintainedCluster(t, "a").run(workload, 0, func(admin fakeAdmin) driver.Admin {
+			broker := &holdingBroker{fakeAdmin: admin, holds: holds}
+			admin.t.plant = broker.plant
+			return broker
+		})
+
+		if took := run.Phases[1].Length(); (took - want).Abs() > 5*time.Second {
+			t.Errorf("holds %t: the drain took %s, want %s", holds, took, want)
+		}
 	}
 }

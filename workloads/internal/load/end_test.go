@@ -31,8 +31,8 @@ func TestDrain(t *testing.T) {
 		{"ends when all is received", 0, nil, 1250 * time.Millisecond, 1350 * time.Millisecond, 0, false},
 		{"waits for a slow consumer", 30 * time.Millisecond, nil, 3100 * time.Millisecond, 3400 * time.Millisecond, 0, false},
 		{"gives up on what is lost", 0, map[int64]anomaly{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 1, false},
-		{"gives up on what a broadcast has not got", 0, map[int64]anomaly{40: lose}, 11 * time.Second,
-			11050 * time.Millisecond, 0, true},
+		{"gives up on what a broadcast has passed", 0, map[int64]anomaly{40: lose}, 11 * time.Second,
+			11050 * time.Millisecond, 1, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -257,6 +257,7 @@ func (co *coordinator) newFinalLagCheck() *verify.FinalLagCheck {
 		Collector: co.collector,
 		Groups:    co.groups,
 		Sharing:   co.sharing,
+		WereIdle:  co.afterDrain.WereIdle,
 	}
 }
 

@@ -16,14 +16,12 @@ type spanState struct {
 	knownUntil time.Duration // see history.Entry.At
 	lastRound  time.Duration
 	hasEnded   bool
-	// dueTimesKnown means that the run knows when delayed messages and undecided transactions are due.
+	// dueTimesKnown means that the run knows when delayed messages are due.
 	dueTimesKnown bool
 }
 
 func newSpanState(cfg Config) spanState {
-	l := cfg.Layout
-	checkTimeUnknown := l.Plan.Uses(workloads.Transactions) && l.IsUnknown("transactionTimeOut", "transactionCheckInterval")
-	return spanState{dueTimesKnown: !cfg.Unknown.DelayLevels && !cfg.Unknown.Clock && !checkTimeUnknown}
+	return spanState{dueTimesKnown: !cfg.Unknown.DelayLevels && !cfg.Unknown.Clock}
 }
 
 // Subscribers returns history.Setup.Subscribers.

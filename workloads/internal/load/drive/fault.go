@@ -1,6 +1,7 @@
 package drive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -131,8 +132,9 @@ func (r *FaultRunner) awaitHealthy(ctx context.Context, node string) error {
 	}
 
 	err := r.Cluster.AwaitHealthy(ctx)
-	if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
+	if failure, ok := errors.AsType[profiles.RecoveryError](err); ok {
 		finding := i18n.Coded("fault.unhealthy", "the cluster did not recover from the fault of %s: %v", i18n.Term(node), err)
+		node = cmp.Or(failure.Node, node)
 		r.FaultLog.addDown(node, finding)
 		return stoppedError{node}
 	}
@@ -233,10 +235,9 @@ func (r *FaultRunner) injectFault(ctx context.Context, f *faults.Fault, target f
 	// Consumers may receive again what they had not committed, so the ledger is told to expect redeliveries before and after
 	// the fault.
 	r.expectRedelivery(1)
-	if mayLoseProgress(f, target) {
-		r.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Ledger.BeginCrash() })
-		defer r.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Ledger.EndCrash() })
-	}
+	isCrash := mayLoseProgress(f, target)
+	r.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Ledger.BeginFault(isCrash) })
+	defer r.Collector.RecordAfterRound(func(a *accounting.Aggregator) { a.Ledger.EndFault(isCrash) })
 	if r.Plan.SkipFaultProbes { // nothing else shows a failover that is too short to stall the clients
 		r.expectRedelivery(maxFailoverRebalances)
 	}

@@ -18,13 +18,18 @@ const (
 	IdleAfter   = 3 * time.Second        // without a delivery, after which consumers count as idle
 	timerSlack  = 3 * time.Second        // how long after their due time messages without a subscriber are read back
 
+	// firstHeldCheck is how long the consumers are idle before the drain asks the brokers whether they hold any missing
+	// message. It is the delay of a first retry, so that the question is seldom asked while retries keep coming.
+	firstHeldCheck = 10 * time.Second
+
 	// maxDrainStep caps the time counted between two checks, so that a stall of the machine does not use up the drain's
 	// time.
 	maxDrainStep = 10 * collect.ShortRound
 )
 
 // Drain decides when a run is over, once everything has been sent: when nothing has been pending for a while, or when the
-// drain's time is up.
+// drain's time is up. A message that a fault has destroyed would be pending for ever. After a fault, the missing messages
+// therefore stop being pending once the brokers hold none of them.
 type Drain struct {
 	layout       *layout.Layout
 	clock        *clock.Run
@@ -43,6 +48,9 @@ type Drain struct {
 	lastDelivery time.Duration // when the last delivery was noticed
 	results      int64         // of services, so far
 	lastResult   time.Duration
+
+	nextHeldCheck time.Duration // for how long the consumers must have been idle
+	isNothingHeld bool          // of what was missing at the last delivery
 }
 
 // NewDrain returns a drain that can be run once.
@@ -65,12 +73,15 @@ func NewDrain(
 		offsets:      offsets,
 		lossCheck:    lossCheck,
 		readsBacklog: readsBacklog,
+
+		nextHeldCheck: firstHeldCheck,
 	}
 }
 
 // Activity says who was still busy at the end of a drain.
 type Activity struct {
 	WasReceiving bool  // any consumer group
+	WereIdle     bool  // all consumer groups, for at least IdleAfter
 	WasAnswering bool  // a service whose results the run matches
 	Results      int64 // of services, as far as the drain has seen them
 }
@@ -85,6 +96,7 @@ func (d *Drain) Run() Activity {
 		if d.checkOver() {
 			return Activity{
 				WasReceiving: d.received > 0 && !d.areConsumersIdle(),
+				WereIdle:     d.areConsumersIdle(),
 				WasAnswering: d.results > 0 && d.clock.Elapsed()-d.lastResult < IdleAfter,
 				Results:      d.results,
 			}
@@ -101,6 +113,8 @@ func (d *Drain) checkOver() bool {
 	if received := total.Received + work.Results; received != d.received {
 		d.received = received
 		d.lastDelivery = d.clock.Elapsed()
+		d.nextHeldCheck = firstHeldCheck
+		d.isNothingHeld = false
 	}
 	if work.Results != d.results {
 		d.results = work.Results
@@ -113,11 +127,14 @@ func (d *Drain) checkOver() bool {
 	}
 
 	// A message that awaits a retry may have become a dead letter, which no member will receive.
-	if pending.Deliveries == 0 && pending.Retries > 0 {
+	if pending.Retries > 0 && (pending.Deliveries == 0 || d.areConsumersIdle()) {
 		d.deadLetters.StartRead()
 	}
 
-	isPending := pending.Sends > 0 || pending.Deliveries > 0 || pending.Retries > 0 || work.Unprocessed > 0 || work.NoResult > 0
+	isPending := pending.Sends > 0 || work.Unprocessed > 0 || work.NoResult > 0
+	if !isPending && pending.Deliveries+pending.Retries > 0 {
+		isPending = d.mayMissingArrive()
+	}
 	if isPending {
 		d.lastPending = d.clock.Now()
 	}
@@ -135,6 +152,17 @@ func (d *Drain) checkOver() bool {
 
 	d.addWaitTime(d.clock.Elapsed())
 	return d.waited >= d.timeout()
+}
+
+// mayMissingArrive reports whether a missing message may still be delivered. While the consumers stay idle, it asks the
+// brokers at doubling intervals, because each question reads their system topics.
+func (d *Drain) mayMissingArrive() bool {
+	idle := d.clock.Elapsed() - d.lastDelivery
+	if !d.isNothingHeld && idle >= d.nextHeldCheck && d.events.IsFinished() {
+		d.nextHeldCheck = 2 * idle
+		d.isNothingHeld = d.lossCheck.isNothingHeld(d.timeout() - d.waited)
+	}
+	return !d.isNothingHeld
 }
 
 // mayReceiveMore reports whether deliveries may come that the ledger does not expect. Only idle consumers rule that out.

@@ -31,6 +31,7 @@ type FinalLagCheck struct {
 	Collector *collect.Collector
 	Groups    drive.ConsumerGroups
 	Sharing   *observe.SharingMonitor
+	WereIdle  bool // the consumers, when the drain ended
 }
 
 // Run returns, by group, whether the target has nothing more for the group. unreachable means that a failed query
@@ -41,6 +42,7 @@ func (c *FinalLagCheck) Run() (consumedAll []bool, unreachable bool) {
 
 	for i, g := range c.Groups {
 		if g.Spec.Broadcast { // the members of a broadcast group keep their own offsets
+			consumedAll[i] = c.WereIdle && !c.End.IsAborted() && !c.Layout.Plan.ConsumesOnly()
 			continue
 		}
 		if c.Sharing.IsShared(g.Index) {

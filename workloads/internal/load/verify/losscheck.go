@@ -208,6 +208,24 @@ func (c *LossCheck) awaitDeferred(timeout time.Duration) {
 	c.Topics.Await(ctx, c.Collector.Ledger.UnsubscribedDeferred(), c.readLimit())
 }
 
+// isNothingHeld reports whether a run with faults has found out, within a timeout, that the brokers hold no message that
+// a group misses. The drain calls this when all events are over.
+func (c *LossCheck) isNothingHeld(timeout time.Duration) bool {
+	if !c.Topics.CanReadHeld() || len(c.Faults.Watched()) == 0 {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(c.Clock.Context(), timeout)
+	defer cancel()
+
+	held, err := c.Topics.ReadHeld(ctx, c.Collector.Ledger.GroupsWithMissing(), c.Clock.Start, c.readLimit())
+	if err != nil { // the drain then takes its whole time, and Run reports the error if it persists
+		c.Log.Warn("reading the messages that the brokers hold", "error", err)
+		return false
+	}
+	return !c.Collector.Ledger.MayStillArrive(held)
+}
+
 // readLimit returns how many bytes per second may be read.
 func (c *LossCheck) readLimit() rate.Limit {
 	limit := rate.Inf
