@@ -48,10 +48,13 @@ consumers:
 
 # The group "backlog" is away during each rolling restart, and then reads what the other version has stored.
 phases:
+  warmup:
+    duration: 10s
+    arrivals: {plain: 30/s, batched: 10/s, ordered: 10/s, delayed: 50/s, longDelayed: 5/s, timed: 10/s, transactional: 10/s, queued: 10/s}
   upgrade:
+    members: {backlog: 0}
     arrivals: {plain: 30/s, batched: 10/s, ordered: 10/s, delayed: 50/s, longDelayed: 5/s, timed: 10/s, transactional: 10/s, queued: 10/s}
     sequence:
-      - {after: 10s, members: {backlog: 0}}
       - {after: {distribution: uniform, from: 10s, to: 20s}, rollingRestart: {version: "${to}"}}
       - {after: 5s, members: {backlog: 1}}
   rollback:

@@ -147,6 +147,7 @@ type Ledger struct {
 	releasesRotatedAt time.Time // see rotateReleases
 	openFaults        int       // see BeginFault
 	openCrashes       int       // among openFaults
+	cleanFaultEnd     int64     // Unix nanoseconds at which the last fault ended that was no crash, or 0
 }
 
 // New returns an empty ledger.

@@ -8,7 +8,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/history"
 )
 
 // A broker loses messages 2 and 3, of which the group has received 2, and gives their offsets to 4 and 5.
@@ -45,6 +47,13 @@ func TestLossesAreTraced(t *testing.T) {
 	send(4, 2, false) // skipped, because the group has passed offset 2
 	send(5, 3, false) // skipped, although the group has not passed offset 3
 	send(6, 4, true)
+
+	// Without a read-back, the reuse of its offset is enough to show that message 3 is gone.
+	l.Finish([]bool{true})
+	isThird := func(loss history.Loss) bool { return loss.Kind == results.KindLost && loss.Stored.From == 30*time.Second }
+	if !slices.ContainsFunc(l.ListLosses(start), isThird) {
+		t.Errorf("message 3 is not traced: %+v", l.ListLosses(start))
+	}
 
 	read := &ReadBack{Found: make([]SequenceSet, 1), Complete: true}
 	read.Found[0].AddRange(0, 2)

@@ -51,6 +51,21 @@ func (l *Ledger) EndFault(isCrash bool) {
 	if isCrash {
 		l.openCrashes--
 		l.allowReleases()
+	} else {
+		l.cleanFaultEnd = l.now
+	}
+}
+
+// SuspectCrash records a sign that a broker may have crashed or been replaced by itself, such as an outage. The sign is
+// ignored if a clean restart explains it: one that lasts, or that ended less than recovery ago.
+func (l *Ledger) SuspectCrash(recovery time.Duration) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	isRestarting := l.openFaults > l.openCrashes
+	hasJustRestarted := l.cleanFaultEnd != 0 && l.now-l.cleanFaultEnd < int64(recovery)
+	if !isRestarting && !hasJustRestarted {
+		l.allowReleases()
 	}
 }
 

@@ -103,3 +103,23 @@ func TestPoppedMessageRevivedLateAfterCrash(t *testing.T) {
 	s.retry(recent, 0, Redelivered)
 	s.retry(old, 1, Duplicated)
 }
+
+// An election that nobody has planned repeats retries too. The outage of a clean restart excuses nothing.
+func TestUnplannedCrash(t *testing.T) {
+	t.Parallel()
+
+	for sinceRestart, want := range map[time.Duration]delivery{time.Second: Duplicated, time.Minute: Redelivered} {
+		s := newFixture(t, Group{})
+		s.pass(time.Second)
+		s.l.BeginFault(false)
+		s.l.EndFault(false)
+		s.pass(sinceRestart)
+
+		s.send(0, 1)
+		s.get(0, 1, First)
+		s.fail(0)
+		s.retry(0, 0, Retried)
+		s.l.SuspectCrash(time.Minute)
+		s.retry(0, 1, want)
+	}
+}

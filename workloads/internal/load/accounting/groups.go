@@ -57,6 +57,7 @@ func (a *Aggregator) allowRedeliveries() {
 
 	if (needsSeries || isNewDisruption) && !isCovered {
 		a.restartExpectedAt = now
+		a.Ledger.SuspectCrash(RebalanceAfterRestart)
 		for g := range a.groups {
 			a.ExpectRedelivery(g, 1)
 		}
