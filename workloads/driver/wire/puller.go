@@ -56,7 +56,7 @@ type puller struct {
 	window        []*pullBatch // batches that were passed to workers and are not finished, in order
 	spare         []*pullBatch
 	position      int64         // all messages below this offset were processed
-	lastCommitted offsetCommit  // the last one that succeeded
+	lastCommitted offsetCommit  // the last one that succeeded, unless a pull has failed since
 	commitDone    chan struct{} // closed when the outstanding commit ends; nil if there is none
 	active        int           // messages in running handlers
 }
@@ -433,6 +433,11 @@ func (p *puller) handleFailure(err error) {
 	if p.isStopped() {
 		return
 	}
+
+	// The broker may have crashed and lost the last commit, and in an idle queue no other would follow.
+	p.mu.Lock()
+	p.lastCommitted = offsetCommit{}
+	p.mu.Unlock()
 
 	if protocol.IsResponseError(err) {
 		driver.Notify(p.consumer.needHeartbeat) // after a restart the broker does not know this member

@@ -50,6 +50,32 @@ func TestCommitsAreNotReordered(t *testing.T) {
 	}
 }
 
+// TestCommitIsRepeatedAfterFailedPull: a broker that crashes loses its latest offsets, also those of idle queues.
+func TestCommitIsRepeatedAfterFailedPull(t *testing.T) {
+	t.Parallel()
+
+	f := newFakeCluster(t)
+	f.addTopic("orders", 1)
+	fill(f, 1, "")
+
+	var commits atomic.Int32
+	f.override(func(r *remoting.Request) bool {
+		if r.Code == protocol.CodeUpdateConsumerOffset && get(r, "topic") == "orders" && number(r, "commitOffset") == 1 {
+			commits.Add(1)
+		}
+
+		isIdlePull := r.Code == protocol.CodePullMessage && number(r, "queueOffset") == 1
+		if isIdlePull {
+			r.Error(protocol.RespSystemError, "restarting")
+		}
+		return isIdlePull
+	})
+
+	c := join(t, open(t, f), &inbox{got: map[string]int{}}, "one", "*")
+	eventually.True(t, "a second commit of the same offset", func() bool { return commits.Load() > 1 })
+	closeWithin(t, c)
+}
+
 // TestFirstCommitsAreLost: Java's broker may acknowledge and drop a group's first commits for a topic. The next member must still
 // start after the messages that were handled.
 func TestFirstCommitsAreLost(t *testing.T) {
