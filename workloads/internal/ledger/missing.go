@@ -179,8 +179,8 @@ func (s *summarizer) isLost(message *missingMessage) bool {
 		// The subscriber may merely be behind.
 		return false
 	case subscriber.isBroadcast():
-		// A member fetches each queue in order. Its own position is therefore the only evidence, and is enough.
-		return message.isOvertakenBy(0) && !message.isDeferred()
+		// A member takes each queue in order, so its own position is the evidence, unless a pause has blocked its handlers.
+		return message.isOvertakenBy(0) && !message.isDeferred() && !subscriber.away
 	case !s.state.readBack:
 		// The subscriber has no lag, but a message that the broker holds back is not part of the lag.
 		return !message.isDeferred()

@@ -33,7 +33,7 @@ type subscriber struct {
 	// see what those have received.
 	hasNoPosition bool
 	// consumedAll means that no lag was left when the run ended. The brokers do not know the lag of a broadcast member, so
-	// there it means only that the member had handled all that it had fetched.
+	// there it means only that no message had been delivered for a while.
 	consumedAll bool
 	// away means that the plan kept the subscriber from consuming when the run ended.
 	away bool

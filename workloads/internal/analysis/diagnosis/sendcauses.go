@@ -72,11 +72,13 @@ func (r *sendReview) mainError() string {
 	}
 
 	rejected := map[string]int64{}
-	notRejected := r.trouble.own.errors
 	for _, rejection := range r.phase.run.Rejections {
-		count := r.samples.rejections[rejection.Key()]
-		rejected[rejection.Name] += count
-		notRejected -= count
+		rejected[rejection.Name] += r.samples.rejections[rejection.Key()]
+	}
+
+	notRejected := r.trouble.own.errors
+	for name, count := range rejected { // of all brokers
+		notRejected -= min(count, r.sends.Errors[name])
 	}
 
 	// A broker's errors are counted by name only for the whole phase, which may have had other troubles. The counts of the

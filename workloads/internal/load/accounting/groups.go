@@ -40,6 +40,9 @@ func (a *Aggregator) ExpectRedelivery(group, times int) {
 // ExpectRestart records a sign that a broker may have restarted, or have been replaced.
 func (a *Aggregator) ExpectRestart() { a.disruptedAt = a.start.Add(a.now) }
 
+// SuspectCrash records a stronger sign than ExpectRestart: a broker has not served producers, or has a new master.
+func (a *Aggregator) SuspectCrash() { a.Ledger.SuspectCrash(RebalanceAfterRestart) }
+
 // allowRedeliveries allows redeliveries during and after a broken connection, an outage or a change of the route, because
 // brokers may fail without an event in the plan. A planned fault records its own redelivery events, and a series of
 // events from allowRedeliveries would evict them from the ledger. So if the plan has faults, allowRedeliveries records only one
@@ -57,7 +60,6 @@ func (a *Aggregator) allowRedeliveries() {
 
 	if (needsSeries || isNewDisruption) && !isCovered {
 		a.restartExpectedAt = now
-		a.Ledger.SuspectCrash(RebalanceAfterRestart)
 		for g := range a.groups {
 			a.ExpectRedelivery(g, 1)
 		}

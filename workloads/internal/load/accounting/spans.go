@@ -28,8 +28,10 @@ func newSpanState(cfg Config) spanState {
 func (a *Aggregator) Subscribers() (all []history.Subscriber) {
 	for g, c := range a.plan.Consumers {
 		holdsBack := func(p workloads.Producer) bool { return p.Topic == c.Topic && layout.HoldsBack(&p) }
-		isAcknowledged := func(p workloads.Producer) bool { return p.Topic == c.Topic && !p.OneWay }
-		knowsArrivals := slices.ContainsFunc(a.plan.Producers, isAcknowledged) || (a.plan.ConsumesOnly() && !a.cfg.Unknown.Backlog)
+		isFollowed := func(p workloads.Producer) bool { // the ledger follows no undecided transaction
+			return p.Topic == c.Topic && !p.OneWay && (!p.Transaction.Enabled() || p.Transaction.Commit > 0)
+		}
+		knowsArrivals := slices.ContainsFunc(a.plan.Producers, isFollowed) || (a.plan.ConsumesOnly() && !a.cfg.Unknown.Backlog)
 
 		for _, index := range a.Ledger.Subscribers(g) {
 			all = append(all, history.Subscriber{

@@ -486,6 +486,9 @@ func (c *Collector) announceOutages(now time.Duration) {
 		if !event.Detail.IsDueToPlan() {
 			c.accounting.ExpectRestart()
 		}
+		if event.Subject == results.Producers {
+			c.accounting.SuspectCrash()
+		}
 	}
 }
 

@@ -116,6 +116,10 @@ func (w *RouteWatcher) recordChanges(masters map[string]string, lastPoll, now ti
 	for _, broker := range slices.Sorted(maps.Keys(state.last)) {
 		if before, after := state.masters[broker], masters[broker]; before != after {
 			w.collector.View((*accounting.Aggregator).ExpectRestart)
+			if last := lastKnown[broker]; last != "" && after != "" && after != last {
+				w.collector.View((*accounting.Aggregator).SuspectCrash)
+			}
+
 			w.recordChange(broker, before, after, lastPoll, now)
 			w.announceChange(now, broker, lastKnown[broker], after)
 		}

@@ -157,10 +157,14 @@ func (d *Drain) checkOver() bool {
 // mayMissingArrive reports whether a missing message may still be delivered. While the consumers stay idle, it asks the
 // brokers at doubling intervals, because each question reads their system topics.
 func (d *Drain) mayMissingArrive() bool {
-	idle := d.clock.Elapsed() - d.lastDelivery
-	if !d.isNothingHeld && idle >= d.nextHeldCheck && d.events.IsFinished() {
-		d.nextHeldCheck = 2 * idle
+	began := d.clock.Elapsed()
+	if !d.isNothingHeld && began-d.lastDelivery >= d.nextHeldCheck && d.events.IsFinished() {
 		d.isNothingHeld = d.lossCheck.isNothingHeld(d.timeout() - d.waited)
+
+		// addWaitTime would take a long read for a stall of the machine.
+		d.lastCheck = d.clock.Elapsed()
+		d.waited += d.lastCheck - began
+		d.nextHeldCheck = 2 * (d.lastCheck - d.lastDelivery)
 	}
 	return !d.isNothingHeld
 }
