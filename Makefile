@@ -152,8 +152,8 @@ failover: build ## Go against Java, twelve faults of each kind with both drivers
 	bin/rmqbench compare failover.yaml --profiles go-controller,java-controller --driver client-go,wire --repeat 4 --out results/runs/failover --resume \
 	  --set stop=63s --set freeze=127s --set round=190s --set length=570s
 
-bugs: build ## the table of docs/internals/bugs.md; needs Java and root, takes hours, resumes; ONLY=9249,3476 selects, ASIDE=1 tries those that were set aside
-	$(GO) run ./test/tools/bugs -only '$(ONLY)' $(if $(ASIDE),-aside)
+bugs: build ## the tables of docs/internals/bugs.md; needs Java and root, takes hours, resumes; ONLY=9249,go-single selects
+	$(GO) run ./test/tools/bugs -only '$(ONLY)'
 
 bench-page: ## docs/bench.json and docs/internals/benchmarks.md; needs Java, takes three hours, resumes; ROWS measures some again
 	$(GO) run ./test/tools/bench page -rows '$(ROWS)' $(BENCHFLAGS)

@@ -34,7 +34,7 @@
   fixed: 4.9.4
   profile: java-single
   driver: wire
-  shows: [duplicated]
+  shows: [expiry.duplicated]
 
 - issue: 6163
   title: "An orderly consumer's poison message is retried without end and never becomes a dead letter."
@@ -67,7 +67,7 @@
   fixed: 4.9.4
   profile: java-single
   driver: wire
-  shows: [duplicated]
+  shows: [expiry.duplicated]
 
 - issue: 8835
   title: "With the POP buffer, acknowledged messages are delivered again if another message of the same pop was not acknowledged in time."
@@ -76,7 +76,7 @@
   profile: java-single
   driver: wire
   broker: {enablePopBufferMerge: true}
-  shows: [duplicated]
+  shows: [pop.duplicated]
 
 - issue: 4215
   title: "A consumer whose offset is past the end of a queue is sent back to offset 0 and gets the whole queue again."
@@ -85,7 +85,7 @@
   profile: java-single
   driver: wire
   broker: {flushIntervalCommitLog: 10000}
-  shows: [duplicated]
+  shows: [push.duplicated, sqlFilter.duplicated, backlog.duplicated, pull.duplicated, orderly.duplicated]
 
 - issue: 6881
   title: "A start that takes over 10 s overwrites the delay offsets with an empty table, so all old delayed messages are delivered again."
@@ -93,7 +93,7 @@
   fixed: 5.1.3
   profile: java-single
   driver: wire
-  shows: [duplicated]
+  shows: [expiry.duplicated]
 
 - issue: 7914
   title: "A popped message that is not acknowledged is never redelivered if it was stored after the pop request began."
@@ -118,7 +118,7 @@
   fixed: 4.9.0
   profile: java-dledger
   driver: wire
-  shows: [duplicated]
+  shows: [expiry.duplicated]
 
 - issue: 8032
   title: "After kill -9 a DLedger broker takes every record for invalid and truncates its consume queues."
@@ -153,7 +153,7 @@
   driver: wire
   broker: {popConsumerKVServiceEnable: true}
   protocol: grpc
-  shows: [duplicated, outage.consumers.max]
+  shows: [orderly.duplicated, outage.consumers.max]
 
 - issue: 9339
   title: "An orderly POP consumer with a filter is stuck for good behind a long run of messages that do not match."
