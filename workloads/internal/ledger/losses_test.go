@@ -50,7 +50,9 @@ func TestLossesAreTraced(t *testing.T) {
 
 	// Without a read-back, the reuse of its offset is enough to show that message 3 is gone.
 	l.Finish([]bool{true})
-	isThird := func(loss history.Loss) bool { return loss.Kind == results.KindLost && loss.Stored.From == 30*time.Second }
+	isThird := func(loss history.Loss) bool {
+		return loss.Kind == results.KindLost && loss.Stored.From == 30*time.Second
+	}
 	if !slices.ContainsFunc(l.ListLosses(start), isThird) {
 		t.Errorf("message 3 is not traced: %+v", l.ListLosses(start))
 	}
