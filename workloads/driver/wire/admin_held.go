@@ -308,7 +308,9 @@ func (r *heldReader) readRange(ctx context.Context, q heldQueue, end int64) erro
 
 // viewRecords is readRecords for a topic that has no config, and so cannot be pulled. That is so for the timer's topic before
 // 5.3.1, and may be so for any system topic on a new master. It needs a request for each record.
-func (a *Admin) viewRecords(ctx context.Context, q routedQueue, extent protocol.TopicOffset, f func(*protocol.Message) error) error {
+func (a *Admin) viewRecords(
+	ctx context.Context, q routedQueue, extent protocol.TopicOffset, f func(*protocol.Message) error,
+) error {
 	broker := a.Node(q.Addr)
 	for at := extent.MinOffset; at < extent.MaxOffset; {
 		entries, err := broker.ConsumeQueue(ctx, &protocol.QueryConsumeQueueRequestHeader{
