@@ -204,6 +204,11 @@ func syncPairConfigs(t *testing.T) (master, slave Config) {
 	return master, slave
 }
 
+func (p *connectedBroker) awaitOneSlave() {
+	p.T.Helper()
+	eventually.True(p.T, "the slave follows", func() bool { return p.isMaster() && p.b.ha.Status().InSync == 1 })
+}
+
 // startWithoutRole starts a broker, and does not wait long for it to take its role.
 func startWithoutRole(t *testing.T, cfg Config) *connectedBroker {
 	b, err := New(cfg, slog.New(slog.DiscardHandler))
@@ -225,10 +230,7 @@ func TestPowerCutOfMasterAndSlave(t *testing.T) {
 	masterCfg, slaveCfg := syncPairConfigs(t)
 	master := startWith(t, masterCfg)
 	slave := startWith(t, slaveCfg)
-	awaitSlave := func() {
-		eventually.True(t, "the slave follows", func() bool { return master.isMaster() && master.b.ha.Status().InSync == 1 })
-	}
-	awaitSlave()
+	master.awaitOneSlave()
 
 	// The copy is what a power cut leaves if nothing more is flushed.
 	master.Send("T", 0, "flushed", "")
@@ -241,7 +243,7 @@ func TestPowerCutOfMasterAndSlave(t *testing.T) {
 	}
 
 	master = startWith(t, masterCfg)
-	awaitSlave()
+	master.awaitOneSlave()
 	master.Send("T", 0, "only replicated", "")
 	sent := master.PullAll("T", 0, 2)
 	master.kill()
@@ -254,7 +256,7 @@ func TestPowerCutOfMasterAndSlave(t *testing.T) {
 
 	master = startWithoutRole(t, masterCfg)
 	startWith(t, slaveCfg)
-	awaitSlave()
+	master.awaitOneSlave()
 	master.wantIntact(sent)
 }
 
@@ -269,10 +271,7 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 			masterCfg, slaveCfg := syncPairConfigs(t)
 			master := startWith(t, masterCfg)
 			slave := startWith(t, slaveCfg)
-			awaitSlave := func() {
-				eventually.True(t, "the slave follows", func() bool { return master.isMaster() && master.b.ha.Status().InSync == 1 })
-			}
-			awaitSlave()
+			master.awaitOneSlave()
 			sent := master.sendNumbered()
 			if dispatched { // recovery then starts after the damage
 				master.close()
@@ -294,7 +293,7 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 			}
 			master.awaitDamageMetrics(sent[100].StoreSize, 0, 0)
 			slave = startWith(t, slaveCfg)
-			awaitSlave()
+			master.awaitOneSlave()
 			master.wantIntact(sent)
 			master.awaitDamageMetrics(0, sent[100].StoreSize, 0)
 			if at := master.Send("T", 0, "next", "").QueueOffset; at != repairMessages {
