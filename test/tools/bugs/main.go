@@ -67,7 +67,11 @@ func update(ctx context.Context, r *runner, only string, parallel int) error {
 
 	run := func(t trial) (result, bool) { return r.run(ctx, t) }
 	for _, b := range slices.Concat(known, aside) {
-		addJob(strconv.Itoa(b.Issue), func() { b.judge(run) })
+		addJob(strconv.Itoa(b.Issue), func() {
+			if !b.judge(r.lookUp).isFound { // one workload is enough
+				b.judge(run)
+			}
+		})
 	}
 	for _, profile := range currentProfiles {
 		for _, t := range trialsOfCluster(profile) {
