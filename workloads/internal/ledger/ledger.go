@@ -145,6 +145,7 @@ type Ledger struct {
 	now int64 // Unix nanoseconds of the last tick or event
 
 	releasesRotatedAt time.Time // see rotateReleases
+	faults            int       // planned or suspected, so far
 	openFaults        int       // see BeginFault
 	openCrashes       int       // among openFaults
 	cleanFaultEnd     int64     // Unix nanoseconds at which the last fault ended that was no crash, or 0

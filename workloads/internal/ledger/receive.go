@@ -203,7 +203,7 @@ func (l *Ledger) explainRepeat(subscription *subscription, queue *queueState, re
 		return true
 	}
 
-	if isFromNewOffset && subscription.mayBeReleasedAgain(receipt) {
+	if isFromNewOffset && subscription.wasHeldBack(receipt) && subscription.released.takeCopy(seq, l.faults) {
 		queue.redelivered++
 		return true
 	}

@@ -14,12 +14,20 @@ import "time"
 // by itself, although the broker may have stored the retry. Any fault, also a clean restart, therefore permits copies of the
 // messages that await a retry when it begins, or whose handlers fail before it ends. Without a fault, only a retry in place
 // shows that the request has failed (releaseState.recordRetry).
+//
+// The permission does not expire, because a group may be far behind. It is limited to maxCopiesPerFault copies of a message for
+// each fault so far, so that a broker which releases a message without end causes duplicates.
+
+// maxCopiesPerFault is the number of retries that Java's client can store for one failure: one by CONSUMER_SEND_MSG_BACK, and
+// three by the attempts of the ordinary send to which it then falls back. A crash causes only one copy.
+const maxCopiesPerFault = 4
 
 // releaseState is what a subscription knows of its held-back messages.
 type releaseState struct {
 	young, old  SequenceSet // delivered since the last rotation, and in the commitDelay before it
 	mayRepeat   SequenceSet
-	sentAtCrash int64 // account.nextSequence at the last crash
+	sentAtCrash int64         // account.nextSequence at the last crash
+	copies      map[int64]int // that were permitted, by message
 }
 
 // BeginFault records a fault. isCrash means that a broker may lose its latest progress through the messages that it holds back.
@@ -27,6 +35,7 @@ func (l *Ledger) BeginFault(isCrash bool) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
+	l.faults++
 	l.openFaults++
 	for _, account := range l.accounts {
 		for i := range account.subscriptions {
@@ -64,9 +73,14 @@ func (l *Ledger) SuspectCrash(recovery time.Duration) {
 
 	isRestarting := l.openFaults > l.openCrashes
 	hasJustRestarted := l.cleanFaultEnd != 0 && l.now-l.cleanFaultEnd < int64(recovery)
-	if !isRestarting && !hasJustRestarted {
-		l.allowReleases()
+	if isRestarting || hasJustRestarted {
+		return
 	}
+
+	if l.openCrashes == 0 {
+		l.faults++
+	}
+	l.allowReleases()
 }
 
 func (l *Ledger) allowReleases() {
@@ -118,7 +132,18 @@ func (r *releaseState) recordRetry(seq int64, isFromSameOffset bool) {
 	}
 }
 
-// mayBeReleasedAgain reports whether a second copy of the message of a delivery has a cause.
-func (s *subscription) mayBeReleasedAgain(receipt *receipt) bool {
-	return s.wasHeldBack(receipt) && s.released.mayRepeat.Has(receipt.sequence)
+// takeCopy reports whether a further copy of a held-back message has a cause, and if so counts it. faults is the number of
+// faults so far.
+func (r *releaseState) takeCopy(seq int64, faults int) bool {
+	// A request for a retry can also fail without a fault.
+	limit := maxCopiesPerFault * max(1, faults)
+	if !r.mayRepeat.Has(seq) || r.copies[seq] >= limit {
+		return false
+	}
+
+	if r.copies == nil {
+		r.copies = map[int64]int{}
+	}
+	r.copies[seq]++
+	return true
 }

@@ -123,3 +123,27 @@ func TestUnplannedCrash(t *testing.T) {
 		s.retry(0, 1, want)
 	}
 }
+
+// A crash does not excuse a broker that releases a message without end.
+func TestReleasedWithoutEnd(t *testing.T) {
+	t.Parallel()
+
+	s := newFixture(t, Group{})
+	s.send(0, 1)
+	s.get(0, 1, First)
+	s.fail(0)
+	s.retry(0, 0, Retried)
+
+	offset := int64(1)
+	for range 2 {
+		s.l.BeginFault(true)
+		s.l.EndFault(true)
+
+		for range maxCopiesPerFault {
+			s.retry(0, offset, Redelivered)
+			offset++
+		}
+		s.retry(0, offset, Duplicated)
+		offset++
+	}
+}
