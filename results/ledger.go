@@ -320,6 +320,9 @@ type GroupLedger struct {
 
 	LeftAsPlanned int64 `json:"leftAsPlanned,omitempty"` // the part of Left that is known to be safe; see Ledger
 
+	// LostAsPermitted is the part of Lost that the brokers' settings permit, and that the default checks leave out.
+	LostAsPermitted int64 `json:"lostAsPermitted,omitempty"`
+
 	// OutOfOrderAcrossQueues is the part of OutOfOrder that was overtaken by a message from another queue, because the key
 	// had changed its queue.
 	OutOfOrderAcrossQueues int64 `json:"outOfOrderAcrossQueues,omitempty"`

@@ -352,6 +352,14 @@ func (r *review) applyPermits() (notes []i18n.Message) {
 	return notes
 }
 
+// recordPermitted saves the result of applyPermits for each consumer group.
+func (r *review) recordPermitted() {
+	for i := range r.Run.Ledger.Groups {
+		group := &r.Run.Ledger.Groups[i]
+		group.LostAsPermitted = min(group.Lost, r.permitted[permittedCount{group: group.Name, metric: results.KindLost}])
+	}
+}
+
 func (p *price) add(loss *history.Loss) {
 	p.lost += loss.Count
 	if loss.Fate == history.Replaced {

@@ -148,3 +148,16 @@ func TestPermittedLosses(t *testing.T) {
 		},
 	})
 }
+
+func TestGroupSaysHowManyLossesArePermitted(t *testing.T) {
+	t.Parallel()
+
+	w := newWorld(t, longLoad)
+	lossAt("power-cut", nil, storedAt(brokerA, 69))(w)
+	w.lose(1, storedAt(brokerA, 20))
+	w.run()
+
+	if group := w.group("billing"); group.Lost != 38 || group.LostAsPermitted != 37 {
+		t.Errorf("%d lost, %d of them as permitted", group.Lost, group.LostAsPermitted)
+	}
+}

@@ -41,6 +41,7 @@ func (m *Measurement) Conclude() {
 	// that serve, and the disturbances.
 	r.excuses = r.listExcuses()
 	prices := r.applyPermits()
+	r.recordPermitted()
 	r.recordServing()
 	machineFaults, machineNotes := r.judgeMachines()
 	disturbances := slices.Concat(
