@@ -115,3 +115,85 @@ phases:
 		t.Errorf("outages %+v, totals %+v", r.Outages, r.OutageTotals)
 	}
 }
+
+// releasingBroker stores a committed transaction a second time after 8 s.
+type releasingBroker struct {
+	fakeAdmin
+	began                   time.Time
+	hasOutage, hasNewMaster bool
+	hasReleased             bool
+}
+
+func (b *releasingBroker) Masters(context.Context, string) (map[string]string, error) {
+	if b.hasNewMaster && time.Since(b.began) >= 6*time.Second {
+		return map[string]string{"broker-a": "new:1"}, nil
+	}
+	return map[string]string{"broker-a": "old:1"}, nil
+}
+
+func (b *releasingBroker) plant(*driver.Message) anomaly {
+	switch at := time.Since(b.began); {
+	case b.hasOutage && at >= 3*time.Second && at < 6*time.Second:
+		return reject
+	case at >= 8*time.Second && !b.hasReleased:
+		again := *b.t.stored[0]
+		again.Offset = 1_000_000
+		b.t.deliver(&again, false)
+		b.hasReleased = true
+	}
+	return noAnomaly
+}
+
+func TestSignsOfUnplannedCrash(t *testing.T) {
+	t.Parallel()
+
+	const text = `
+producers: {p: {transaction: {commit: 100%}}}
+consumers: {c: }
+phases: {load: {duration: 10s, arrivals: 20/s}}
+`
+
+	for name, tt := range map[string]struct {
+		broker     releasingBroker
+		duplicated int64
+	}{
+		"none":                    {duplicated: 1},
+		"an outage for producers": {broker: releasingBroker{hasOutage: true}},
+		"a new master":            {broker: releasingBroker{hasNewMaster: true}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			tg := newTarget()
+			broker := &tt.broker
+			broker.fakeAdmin = fakeAdmin{t: tg}
+			broker.began = time.Now()
+			tg.plant = broker.plant
+
+			cfg := configOf(tg, parsePlan(t, text))
+			cfg.Admin = broker
+			r, err := Run(t.Context(), cfg)
+			must(t, err)
+
+			if r.Ledger.Duplicated != tt.duplicated || r.Ledger.Redelivered != 1-tt.duplicated {
+				t.Errorf("%s: %d duplicated, %d redelivered", name, r.Ledger.Duplicated, r.Ledger.Redelivered)
+			}
+		})
+	}
+}
+
+// Consumers wait for a transaction only once it is committed: nobody can say when a broker will check it.
+func TestUndecidedTransactionIsNoOutage(t *testing.T) {
+	t.Parallel()
+
+	for transaction, isOutage := range map[string]bool{"commit: 100%": true, "unknown: 100%, check: {commit: 100%}": false} {
+		tg := newTarget()
+		tg.plant = func(*driver.Message) anomaly { return withhold }
+		plan := parsePlan(t, "producers: {p: {transaction: {"+transaction+"}}}\nconsumers: {c: }\n"+
+			"phases: {load: {duration: 3m, arrivals: 1/s}, drain: {duration: 1s}}")
+
+		run(t, configOf(tg, plan), tg, func(r *results.Run) {
+			if (len(r.Outages) > 0) != isOutage {
+				t.Errorf("%s: the outages are %+v", transaction, r.Outages)
+			}
+		})
+	}
+}

@@ -30,6 +30,7 @@ type maintainedCluster struct {
 	hasControllers bool
 	isSynchronous  bool
 	broken         string // a node that does not start again
+	outOfSync      string // a node that does not catch up after any fault
 
 	mu         sync.Mutex
 	nodes      []profiles.Node
@@ -113,6 +114,9 @@ func (c *maintainedCluster) AwaitHealthy(context.Context) error {
 	c.mu.Unlock()
 
 	time.Sleep(time.Until(healthyAt))
+	if c.outOfSync != "" && !healthyAt.IsZero() {
+		return profiles.RecoveryError{Node: c.outOfSync, Err: errors.New("it is not in sync")}
+	}
 	return nil
 }
 
@@ -241,6 +245,18 @@ func TestNodeThatDoesNotReturnStopsTheProcedure(t *testing.T) {
 	reasons := strings.Join(results.Texts(run.Verdict.Reasons), "\n")
 	if log != "restart namesrv, restart a-s" || run.Result() != results.ResultFail || !strings.Contains(reasons, "store is locked") {
 		t.Errorf("%s: %s\n%s", log, run.Result(), reasons)
+	}
+}
+
+func TestRunNamesTheNodeThatDidNotRecover(t *testing.T) {
+	t.Parallel()
+
+	c := newMaintainedCluster(t, "a")
+	c.outOfSync = "a-s"
+	run, _ := c.run(inSequence("{fault: {kill: a}}"), 0, nil)
+
+	if !slices.Equal(run.Unrecovered, []string{"a-s"}) || run.Result() != results.ResultFail {
+		t.Errorf("%s: %+v", run.Result(), run.Unrecovered)
 	}
 }
 
