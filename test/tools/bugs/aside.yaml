@@ -8,6 +8,7 @@
   profile: java-single
   driver: wire
   broker: {maxMessageSize: 65536}
+  shows: [calendar.lost]
 
 - issue: 7480
   title: "After a power cut the timer's checkpoint points past the end of its queue, so new timer messages are skipped."
@@ -16,6 +17,7 @@
   profile: java-single
   driver: wire
   broker: {flushIntervalCommitLog: 10000}
+  shows: [calendar.lost]
 
 - issue: 6339
   title: "A message that POP redelivers has lost its flag."
@@ -23,6 +25,7 @@
   fixed: 5.1.1
   profile: java-single
   driver: wire
+  shows: [corrupt]
 
 - issue: 8601
   title: "Once a POP group exceeds the in-flight limit, its queue stays locked for one to two minutes."
@@ -31,6 +34,7 @@
   profile: java-single
   driver: wire
   broker: {enablePopMessageThreshold: true, popInflightMessageThreshold: 10}
+  shows: [outage.consumers.max]
 
 - issue: 8332
   title: "Java's push consumer in POP mode keeps handing a failing message to the listener beyond maxReconsumeTimes."
@@ -39,3 +43,4 @@
   profile: java-single
   driver: client-java
   inClient: true
+  shows: [overRetried]

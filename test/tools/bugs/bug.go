@@ -22,9 +22,6 @@ var (
 	//go:embed aside.yaml
 	bugsSetAside []byte
 
-	// anySymptom stands for the symptom of a bug that names none.
-	anySymptom = append([]string{results.MetricOutOfOrderInQueue, "outage.consumers.max"}, results.ViolationCounts...)
-
 	workloads = []string{"chaos", "upgrade"}
 )
 
@@ -39,7 +36,7 @@ type bug struct {
 	Protocol string // empty: remoting
 	InClient bool   `yaml:"inClient"` // the Java client must have the version too
 	Broker   map[string]string
-	Shows    []string // the metrics that the symptom can refute, as in result.Refuted; empty: anySymptom
+	Shows    []string // the metrics that the symptom can refute, as in result.Refuted
 }
 
 func parseBugLists() (known, aside []bug, _ error) {
@@ -67,15 +64,10 @@ func (b bug) trial(workload, version string) trial {
 
 // symptoms returns those of a run's refuted metrics that the bug can explain, with their values.
 func (b bug) symptoms(r result) map[string]string {
-	shows := b.Shows
-	if len(shows) == 0 {
-		shows = anySymptom
-	}
-
 	symptoms := maps.Clone(r.Refuted)
 	maps.DeleteFunc(symptoms, func(metric, _ string) bool {
 		_, ofAnyGroup, _ := strings.Cut(metric, ".")
-		return !slices.Contains(shows, metric) && !slices.Contains(shows, ofAnyGroup)
+		return !slices.Contains(b.Shows, metric) && !slices.Contains(b.Shows, ofAnyGroup)
 	})
 	return symptoms
 }

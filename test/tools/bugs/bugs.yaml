@@ -1,5 +1,6 @@
 # Released bugs of Apache RocketMQ that lose, repeat, alter or stall messages. Each was confirmed by reading its fix.
 # "shows" has the checks that its symptom can refute, and "broker" the settings without which it does not occur.
+# Many versions have 9249, which loses delayed messages and retries, so other bugs name the groups whose losses they explain.
 
 - issue: 8239
   title: "With synchronous flushing, consumers read messages that are not yet on disk, and after a power cut skip the new messages that reuse those offsets."
@@ -8,7 +9,7 @@
   profile: java-single
   driver: wire
   broker: {flushDiskType: SYNC_FLUSH}
-  shows: [lost, offsetConflicts, disappeared]
+  shows: [tagFilter.lost, sqlFilter.lost, broadcast.lost, backlog.lost, pull.lost, errors.lost, archive.lost, offsetConflicts, disappeared]
 
 - issue: 6283
   title: "With the transient store pool, a single broker never writes its buffer to the commit log file, so a restart loses acknowledged messages."
@@ -51,7 +52,7 @@
   fixed: 5.3.3
   profile: java-single
   driver: wire
-  shows: [lost]
+  shows: [expiry.lost]
 
 - issue: 9416
   title: "All messages of a batch are delivered with the same message ID."
@@ -101,7 +102,7 @@
   fixed: 5.3.0
   profile: java-single
   driver: wire
-  shows: [lost]
+  shows: [pop.lost]
 
 - issue: 5883
   title: "On DLedger, timer messages are acknowledged and never delivered."
@@ -110,7 +111,7 @@
   profile: java-dledger
   driver: wire
   broker: {timerWheelEnable: true}
-  shows: [lost, outage.consumers.max]
+  shows: [calendar.lost, outage.consumers.max]
 
 - issue: 2357
   title: "A new DLedger master starts from stale delay offsets and delivers old delayed messages and retries again."
@@ -126,7 +127,7 @@
   fixed: 5.3.0
   profile: java-dledger
   driver: wire
-  shows: [lost, disappeared, offsetConflicts]
+  shows: [tagFilter.lost, sqlFilter.lost, broadcast.lost, backlog.lost, pull.lost, errors.lost, archive.lost, disappeared, offsetConflicts]
 
 - issue: 7355
   title: "After an unclean stop a DLedger broker does not rebuild the missing tail of its consume queues."
@@ -134,7 +135,7 @@
   fixed: 5.3.0
   profile: java-dledger
   driver: wire
-  shows: [lost, disappeared, offsetMismatches]
+  shows: [tagFilter.lost, sqlFilter.lost, broadcast.lost, backlog.lost, pull.lost, errors.lost, archive.lost, disappeared, offsetMismatches]
 
 - issue: 1869
   title: "After a power cut the saved delay offset is past the end of the schedule queue, so new delay-level messages are skipped."
@@ -143,7 +144,7 @@
   profile: java-single
   driver: wire
   broker: {flushIntervalCommitLog: 30000, flushDelayOffsetInterval: 1000}
-  shows: [lost]
+  shows: [expiry.lost]
 
 - issue: 9369
   title: "After a rewind, an orderly POP consumer gets the same messages for ever."
@@ -151,7 +152,7 @@
   fixed: 5.3.3
   profile: java-proxy
   driver: wire
-  broker: {popConsumerKVServiceEnable: true}
+  broker: {popConsumerKVServiceEnable: true, popConsumerKVServiceInit: true}
   protocol: grpc
   shows: [orderly.duplicated, outage.consumers.max]
 
@@ -161,9 +162,9 @@
   fixed: 5.3.3
   profile: java-proxy
   driver: wire
-  broker: {popConsumerKVServiceEnable: true}
+  broker: {popConsumerKVServiceEnable: true, popConsumerKVServiceInit: true}
   protocol: grpc
-  shows: [lost, outage.consumers.max]
+  shows: [orderly.lost, outage.consumers.max]
 
 - issue: 6570
   title: "A rejected oversized message still uses up a queue offset, so later messages carry wrong offsets and consumers skip messages."
@@ -172,4 +173,4 @@
   profile: java-single
   driver: wire
   broker: {maxMessageSize: 65536}
-  shows: [lost, offsetMismatches, skippedOffsets]
+  shows: [tagFilter.lost, sqlFilter.lost, broadcast.lost, backlog.lost, pull.lost, errors.lost, archive.lost, offsetMismatches, skippedOffsets]

@@ -25,7 +25,7 @@ func TestListOfBugs(t *testing.T) {
 	}
 
 	for _, b := range slices.Concat(known, aside) {
-		if _, err := profiles.Load(b.Profile); err != nil || b.Affected == b.Fixed {
+		if _, err := profiles.Load(b.Profile); err != nil || b.Affected == b.Fixed || len(b.Shows) == 0 {
 			t.Errorf("issue %d: %v", b.Issue, err)
 		}
 	}
@@ -57,7 +57,7 @@ func TestViolationsAreListedByGroup(t *testing.T) {
 		Ledger: results.Ledger{
 			Duplicated: 3,
 			Lost:       3,
-			Groups:     []results.GroupLedger{{Name: "expiry", Duplicated: 3}, {Name: "pop", Lost: 3}},
+			Groups:     []results.GroupLedger{{Name: "expiry", Duplicated: 3}, {Name: "pop", Lost: 3, LostAsPermitted: 2}},
 		},
 		Thresholds: []results.Threshold{
 			{Expression: "duplicated == 0", Actual: i18n.Plain("3")},
@@ -65,7 +65,7 @@ func TestViolationsAreListedByGroup(t *testing.T) {
 			{Expression: "corrupt == 0", Open: true},
 		},
 	})
-	if diff := cmp.Diff(map[string]string{"expiry.duplicated": "3", "lost": "1"}, got.Refuted); diff != "" {
+	if diff := cmp.Diff(map[string]string{"expiry.duplicated": "3", "pop.lost": "1"}, got.Refuted); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

@@ -63,8 +63,8 @@ type result struct {
 	Verdict results.Result `json:"verdict"`
 	Seconds int64          `json:"seconds,omitempty"` // of the load and the drain
 	// Refuted has the values of the refuted checks, by their metrics. Several bugs of one version may cause duplicates or
-	// losses, so these are listed for each consumer group, as in "expiry.duplicated". Losses are not, if the settings permit
-	// some of them: a group's count would include those.
+	// losses, so these are listed for each consumer group, as in "expiry.duplicated". Losses that the settings
+	// permit are left out.
 	Refuted map[string]string `json:"refuted,omitempty"`
 }
 
@@ -80,21 +80,25 @@ func resultOf(run *results.Run) result {
 		}
 	}
 
-	splitByGroup := func(metric string, total int64, countOf func(results.GroupLedger) int64) {
-		if r.Refuted[metric] != strconv.FormatInt(total, 10) {
-			return
-		}
-
-		delete(r.Refuted, metric)
+	// The total remains if the groups do not add up to it, as when a message is missing from a topic that no group consumes.
+	splitByGroup := func(metric string, countOf func(results.GroupLedger) int64) {
+		parts := map[string]string{}
+		var total int64
 		for _, group := range run.Ledger.Groups {
 			if count := countOf(group); count > 0 {
-				r.Refuted[group.Name+"."+metric] = strconv.FormatInt(count, 10)
+				parts[group.Name+"."+metric] = strconv.FormatInt(count, 10)
+				total += count
 			}
+		}
+
+		if r.Refuted[metric] == strconv.FormatInt(total, 10) {
+			delete(r.Refuted, metric)
+			maps.Copy(r.Refuted, parts)
 		}
 	}
 
-	splitByGroup(results.KindDuplicated, run.Ledger.Duplicated, func(g results.GroupLedger) int64 { return g.Duplicated })
-	splitByGroup(results.KindLost, run.Ledger.Lost, func(g results.GroupLedger) int64 { return g.Lost })
+	splitByGroup(results.KindDuplicated, func(g results.GroupLedger) int64 { return g.Duplicated })
+	splitByGroup(results.KindLost, func(g results.GroupLedger) int64 { return g.Lost - g.LostAsPermitted })
 	return r
 }
 
