@@ -84,6 +84,13 @@ phases:
 thresholds: [lost == 0, outOfOrder == 0]
 `
 
+	popConsumer = `
+producers: {shop: }
+consumers: {archive: {mode: pop}}
+phases: {load: {duration: 4s, arrivals: 10/s}, drain: {duration: 30s}}
+thresholds: [lost == 0]
+`
+
 	consumerEvents = `
 topics: {orders: {queues: 4}}
 producers: {shop: }
@@ -118,6 +125,7 @@ func TestSoakClientJavaFeatures(t *testing.T) {
 		{"java-single", "5.5.1", []load{
 			{"remoting", featuresOfRemoting, "rocketmq-client 5.5.1", "--set client.version=5.5.1"},
 			{"remoting5", featuresOfRemoting5, "rocketmq-client 5.3.3", ""},
+			{"old-pop", popConsumer, "rocketmq-client 5.1.1", "--set client.version=5.1.1"},
 			{"events", consumerEvents, "rocketmq-client 5.3.3", "--set namespace=shop --set tls=true"},
 		}},
 		{"java-proxy", "5.3.3", []load{

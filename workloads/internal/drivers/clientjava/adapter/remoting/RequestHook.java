@@ -97,6 +97,11 @@ final class RequestHook implements RPCHook {
 
     @Override
     public void doAfterResponse(String address, RemotingCommand request, RemotingCommand response) {
+        // Client 5.1 passes no request with the response to a pop. An exception here would make it discard the messages.
+        if (request == null) {
+            return;
+        }
+
         if (request.getCode() == UNREGISTER_CLIENT) {
             unregistered.complete(null);
         } else if (response != null && response.getCode() != SUCCESS && response.getCode() != PULL_NOT_FOUND) {
