@@ -37,6 +37,8 @@ type bug struct {
 	InClient bool   `yaml:"inClient"` // the Java client must have the version too
 	Broker   map[string]string
 	Shows    []string // the metrics that the symptom can refute, as in result.Refuted
+	// Coincidence says why the bug cannot be the cause of a symptom that only the affected version had. Such a bug is missed.
+	Coincidence string
 }
 
 func parseBugLists() (known, aside []bug, _ error) {
@@ -118,7 +120,10 @@ func (b bug) judge(run func(trial) (result, bool)) (o outcome) {
 
 		seen += "; fixed version: " + fixed.describe(b.symptoms(fixed))
 		if len(symptoms) > 0 && isComparable && affected.took() <= maxTime {
-			return outcome{isFound: true, text: seen}
+			if b.Coincidence == "" {
+				return outcome{isFound: true, text: seen}
+			}
+			seen += ". " + b.Coincidence
 		}
 		tried = append(tried, seen)
 	}

@@ -155,6 +155,7 @@
   broker: {popConsumerKVServiceEnable: true, popConsumerKVServiceInit: true}
   protocol: grpc
   shows: [orderly.duplicated, outage.consumers.max]
+  coincidence: "That is not this bug, because a run over gRPC makes no rewind."
 
 - issue: 9339
   title: "An orderly POP consumer with a filter is stuck for good behind a long run of messages that do not match."
@@ -165,6 +166,7 @@
   broker: {popConsumerKVServiceEnable: true, popConsumerKVServiceInit: true}
   protocol: grpc
   shows: [orderly.lost, outage.consumers.max]
+  coincidence: "That is not this bug, because the group that stalled is not orderly."
 
 - issue: 6570
   title: "A rejected oversized message still uses up a queue offset, so later messages carry wrong offsets and consumers skip messages."

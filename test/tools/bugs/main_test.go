@@ -98,4 +98,12 @@ func TestJudge(t *testing.T) {
 			t.Errorf("%s: %+v", tt.name, got)
 		}
 	}
+
+	b.Coincidence = "It has another cause."
+	got := b.judge(func(run trial) (result, bool) {
+		return map[string]result{"java.version=1": fails("lost", 5)}[run.settings[0]], true
+	})
+	if got.isFound || !strings.Contains(got.text, b.Coincidence) {
+		t.Errorf("a coincidence: %+v", got)
+	}
 }
