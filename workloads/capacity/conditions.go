@@ -38,7 +38,7 @@ func chooseThresholds(job *runner.Job, texts []string) (chosen []workloads.Thres
 }
 
 // allThresholds returns the chosen thresholds, and those that apply whichever are chosen: the workload's replacements of
-// default checks, its thresholds that stop the load, and the limits on failed sends.
+// default checks, and its thresholds that stop the load.
 func allThresholds(plan *workloads.Plan, chosen []workloads.Threshold) []workloads.Threshold {
 	kept := slices.DeleteFunc(slices.Clone(plan.Thresholds), func(t workloads.Threshold) bool {
 		return !t.ReplacesDefault && !t.StopsSearch()
@@ -47,7 +47,7 @@ func allThresholds(plan *workloads.Plan, chosen []workloads.Threshold) []workloa
 		return slices.ContainsFunc(kept, func(k workloads.Threshold) bool { return k.Text == t.Text })
 	}
 
-	return slices.Concat(slices.DeleteFunc(slices.Clone(chosen), isKept), kept, errorLimits(plan))
+	return slices.Concat(slices.DeleteFunc(slices.Clone(chosen), isKept), kept)
 }
 
 // errorLimits returns thresholds on the failed sends of the peak phase, except where the workload has loosened that check. The
@@ -79,8 +79,8 @@ func errorLimits(plan *workloads.Plan) (limits []workloads.Threshold) {
 	return limits
 }
 
-// stepConditions returns the thresholds that a step at a constant rate can show. The others, such as those on faults, are left
-// to the run that confirms the result.
+// stepConditions returns the thresholds that a step at a constant rate can show, and the limits on its failed sends. The other
+// thresholds, such as those on faults, are left to the run that confirms the result.
 func stepConditions(plan *workloads.Plan, thresholds []workloads.Threshold) (conditions []workloads.Condition) {
 	_, peak := plan.PeakPhase()
 	rates := map[string]float64{"": peak}
@@ -91,7 +91,7 @@ func stepConditions(plan *workloads.Plan, thresholds []workloads.Threshold) (con
 		}
 	}
 
-	for _, t := range thresholds {
+	for _, t := range slices.Concat(thresholds, errorLimits(plan)) {
 		isOfOperation := t.HasRunningValue() && !t.Def().Has(results.Volume)
 		isOfLag := t.Metric == results.MetricMaxLag || t.Metric == results.MetricLagGrowth
 		if (isOfOperation || isOfLag) && rates[t.Phase] > 0 {

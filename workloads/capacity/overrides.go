@@ -79,7 +79,13 @@ func (s *Search) prepareConfirmation(ctx context.Context, rate float64, earlier 
 		return nil, err
 	}
 
-	thresholds := allThresholds(s.job.Plan, s.thresholds)
+	// A fault makes sends fail at any rate. The default check allows for that, and the limits on failed sends do not.
+	plan := s.job.Plan
+	thresholds := allThresholds(plan, s.thresholds)
+	if len(plan.Faults()) == 0 && len(plan.RollingRestarts()) == 0 {
+		thresholds = append(thresholds, errorLimits(plan)...)
+	}
+
 	for i, t := range thresholds {
 		if _, isPercentile := results.Percentile(t.Metric); isPercentile && !language.HasEnoughSamples(sparse.Plan, t) {
 			at := strings.LastIndex(t.Text, t.Metric)
@@ -90,7 +96,7 @@ func (s *Search) prepareConfirmation(ctx context.Context, rate float64, earlier 
 	// With the same seed, a run would repeat the chance bursts of the one before.
 	sets := s.confirmationOverrides(rate, thresholds)
 	if earlier > 0 {
-		sets = append(sets, newOverride("seed", strconv.FormatUint(s.job.Plan.Seed+uint64(earlier), 10)))
+		sets = append(sets, newOverride("seed", strconv.FormatUint(plan.Seed+uint64(earlier), 10)))
 	}
 	return s.prepareRun(ctx, sets)
 }

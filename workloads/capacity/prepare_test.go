@@ -47,6 +47,33 @@ func TestConfirmation(t *testing.T) {
 	}
 }
 
+// The sends that a fault makes fail say nothing about the rate.
+func TestConfirmationAllowsForFaults(t *testing.T) {
+	t.Parallel()
+
+	for event, isLimited := range map[string]bool{"members: {c: 2}": true, "fault: {kill: any master}": false, "rollingRestart: {}": false} {
+		file := filepath.Join(t.TempDir(), "w.yaml")
+		text := "consumers: {c: }\nphases: {load: {duration: 10s, arrivals: 100/s, events: [{at: 1s, " + event + "}]}}"
+		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+
+		s, err := prepare(t, file, time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		job, err := s.prepareConfirmation(t.Context(), 100, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		isLimit := func(t workloads.Threshold) bool { return t.Text == "load.send.errorRate <= 0.1%" }
+		if slices.ContainsFunc(job.Plan.Thresholds, isLimit) != isLimited {
+			t.Errorf("%s: %+v", event, job.Plan.Thresholds)
+		}
+	}
+}
+
 func TestConditionsOfSteps(t *testing.T) {
 	t.Parallel()
 
