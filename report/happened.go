@@ -110,8 +110,11 @@ func describeInjection(l locale.Language, run *results.Run, f *results.Fault) ha
 
 	h := happening{atMillis: f.AtMillis, text: cmp.Or(stop, other, present.FaultName(l, f)), isBad: f.Action == results.Died}
 	switch event := eventOfFault(run, f); {
-	case event.Failed || event.Result.Code == "fault.recoveryFailed":
+	case event.Result.Code == "fault.recoveryFailed":
 		h.text = l.Sprintf("%s, and the node did not recover", h.text)
+		h.isBad = true
+	case event.Failed: // for example, because the run was interrupted
+		h.text = l.Sprintf("%s, and did not see the node recover", h.text)
 		h.isBad = true
 	case event.Result.Code == "fault.leftDown":
 		h.text = l.Sprintf("%s, which lasted until the end", h.text)

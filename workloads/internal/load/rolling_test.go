@@ -246,6 +246,9 @@ func TestNodeThatDoesNotReturnStopsTheProcedure(t *testing.T) {
 	if log != "restart namesrv, restart a-s" || run.Result() != results.ResultFail || !strings.Contains(reasons, "store is locked") {
 		t.Errorf("%s: %s\n%s", log, run.Result(), reasons)
 	}
+	if !strings.Contains(reasons, "1 event of phase only was left out") {
+		t.Error(reasons)
+	}
 }
 
 func TestRunNamesTheNodeThatDidNotRecover(t *testing.T) {
@@ -257,6 +260,29 @@ func TestRunNamesTheNodeThatDidNotRecover(t *testing.T) {
 
 	if !slices.Equal(run.Unrecovered, []string{"a-s"}) || run.Result() != results.ResultFail {
 		t.Errorf("%s: %+v", run.Result(), run.Unrecovered)
+	}
+}
+
+// Clients return later than the cluster is healthy. If the load ended before that, their outage would have no end.
+func TestLoadGoesOnUntilProducersReturn(t *testing.T) {
+	t.Parallel()
+
+	c := newMaintainedCluster(t, "a")
+	run, _ := c.run(inSequence("{after: 5s, rollingRestart: {}}"), 0, func(admin fakeAdmin) driver.Admin {
+		admin.t.plant = func(*driver.Message) anomaly {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+
+			if slices.Contains(c.log, "restart a") && time.Since(c.healthyAt) < 10*time.Second {
+				return unsent
+			}
+			return noAnomaly
+		}
+		return admin
+	})
+
+	if len(run.Outages) != 1 || run.Outages[0].Open {
+		t.Errorf("the outages are %+v", run.Outages)
 	}
 }
 

@@ -103,15 +103,21 @@ func (s *Scheduler) runSequences(ctx context.Context) {
 // because further faults would only hide why.
 func (s *Scheduler) runSequence(ctx context.Context, phase int) {
 	over := s.Clock.From(phase)
-	for i := range s.Clock.Phases[phase].Events {
-		ev := &s.Clock.Phases[phase].Events[i]
+	events := s.Clock.Phases[phase].Events
+	for i := range events {
+		ev := &events[i]
 		at := over + ev.At
 
 		var lead time.Duration
 		if ev.Fault != nil {
 			lead = faultLead
 		}
-		if len(s.Faults.FaultLog.Down()) > 0 || !s.Clock.SleepUntil(at-lead, s.Clock.PhaseEnded(phase)) {
+		if len(s.Faults.FaultLog.Down()) > 0 {
+			s.Faults.FaultLog.AddNote(i18n.Coded("sequence.cut", "%d {event|events} of phase %s {1:was|were} left out, "+
+				"because a node had not recovered", len(events)-i, s.Clock.Phases[phase].Name))
+			return
+		}
+		if !s.Clock.SleepUntil(at-lead, s.Clock.PhaseEnded(phase)) {
 			return
 		}
 
@@ -122,6 +128,7 @@ func (s *Scheduler) runSequence(ctx context.Context, phase int) {
 			over = s.Clock.Elapsed()
 		case ev.RollingRestart != nil:
 			s.Restarts.run(ctx, ev.RollingRestart)
+			s.Faults.awaitProducers()
 			over = s.Clock.Elapsed()
 		default:
 			s.applyEvent(ctx, at, ev)

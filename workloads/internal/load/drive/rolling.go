@@ -95,6 +95,9 @@ func (r *RollingRestarter) run(ctx context.Context, restart *faults.RollingResta
 			result = i18n.Coded("rolling.stopped", "a %s began, and stopped at %s, which did not recover", name, stopped.node)
 			err = nil
 		}
+		if err != nil && r.clock.IsStopped() {
+			err = i18n.CodedErrorf("rolling.interrupted", "the run ended after %d {node|nodes} had been restarted", p.restarted)
+		}
 		if p.unloaded > 0 {
 			unloaded := i18n.Coded("rolling.unloaded", "%d {node was|nodes were} restarted after the end of the load", p.unloaded)
 			r.faults.FaultLog.AddNote(unloaded.Advise("advice.sequence", "put the rolling restart into a `sequence`"))
