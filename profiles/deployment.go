@@ -2,7 +2,6 @@ package profiles
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"slices"
 
@@ -47,8 +46,8 @@ func (p *Profile) Deployments(restarts []*faults.RollingRestart) (all []Deployme
 		}
 
 		next := Deployment{Profile: current.Profile.withVersion(restart.Version), Broker: merged(current.Broker, restart.Broker)}
-		if err := errors.Join(next.Profile.adapter(Options{}).CheckTopology()...); err != nil {
-			return nil, i18n.Errorf("rollingRestart to version %s: %w", restart.Version, err)
+		if problems := next.Profile.adapter(Options{}).CheckTopology(); len(problems) > 0 { // replicas have the same problem
+			return nil, i18n.Errorf("rollingRestart to version %s: %w", restart.Version, problems[0])
 		}
 
 		all = append(all, next)

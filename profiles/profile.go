@@ -208,6 +208,11 @@ func readProfile(nameOrFile string) (text []byte, file string, err error) {
 		return text, "", nil
 	}
 
+	if strings.HasSuffix(nameOrFile, ".conf") || strings.HasSuffix(nameOrFile, ".properties") {
+		return nil, "", i18n.Errorf("%s is the configuration of a node, and not a profile: "+
+			"write a profile in which a node has `conf: %s`", nameOrFile, nameOrFile)
+	}
+
 	name := strings.TrimSuffix(strings.TrimSuffix(nameOrFile, ".yaml"), ".yml")
 	file = nameOrFile
 	isPath := strings.ContainsRune(file, '/')

@@ -31,6 +31,10 @@ func TestSettingsAreChecked(t *testing.T) {
 	}
 
 	dryRun := func(args ...string) []string { return append([]string{"run", "smoke.yaml", "--dry-run"}, args...) }
+	rollingRestart := func(settings string) string {
+		return writeYAML(t, "phases: {load: {arrivals: 1/s, sequence: [{rollingRestart: {broker: {"+settings+"}}}]}}")
+	}
+
 	for _, tt := range []struct {
 		want string
 		args []string
@@ -51,6 +55,9 @@ func TestSettingsAreChecked(t *testing.T) {
 		{`"4m" is not a whole number`, dryRun("--set", "broker.maxMessageSize=4m")},
 		{`would use "200" instead of "300"`, dryRun("--set", "broker.timerPrecisionMs=300")},
 		{"would not start as broker: aclEnable", dryRun("--set", "broker.aclEnable=true")},
+		{"after a rolling restart: refbroker would not start", []string{"run", "--dry-run", rollingRestart("flushDiskType: SYNC")}},
+		{"maxMessageSize of rollingRestart is 10", []string{"run", "--dry-run", rollingRestart("maxMessageSize: 10")}},
+		{"a node has `conf: broker.conf`", dryRun("--profile", "broker.conf")},
 		{"set by rmqbench itself", dryRun("--set", "broker.storePathRootDir=/elsewhere")},
 		{"add --set accessKey=NAME", dryRun("--set", "broker.authenticationEnabled=true")},
 		{"no effect on an external cluster",

@@ -275,7 +275,7 @@ func (d *Distribution) download(ctx context.Context) error {
 
 	advice := checkNetwork
 	if notServed.MatchString(cause) && strings.Contains(cause, "org.apache.rocketmq") {
-		advice = i18n.Sprintf("the repository does not have it: choose another java.version, such as %s", DefaultVersion)
+		advice = i18n.Sprintf("the repository does not have it: choose another version, such as %s", DefaultVersion)
 		err = target.UsageError(err)
 	}
 

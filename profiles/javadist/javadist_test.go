@@ -211,7 +211,7 @@ func TestFailedFetchNamesTheCause(t *testing.T) {
 			"corp (https://me:secret@m.invalid): Unknown host m.invalid" + help,
 			"check the network", "Could not transfer artifact a from/to corp (https://m.invalid): Unknown host m.invalid"},
 		{"[ERROR] Failed to execute goal: Could not find artifact org.apache.rocketmq:rocketmq-broker:jar:5.9.9 in central" + help,
-			"choose another java.version", "Could not find artifact org.apache.rocketmq:rocketmq-broker:jar:5.9.9 in central"},
+			"choose another version", "Could not find artifact org.apache.rocketmq:rocketmq-broker:jar:5.9.9 in central"},
 		{"[ERROR] Non-parseable settings" + help, "settings.xml", "Non-parseable settings"},
 	} {
 		bin, _ := FakeMachine(t)

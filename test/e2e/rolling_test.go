@@ -72,7 +72,7 @@ func TestRollingRestartStopsAtBrokenNode(t *testing.T) {
 	t.Parallel()
 
 	run, _ := runRollingRestart(t, "go-2m-2s-async", "mappedFileSizeCommitLog: 8388608", "5s", 99)
-	if len(run.Faults) != 1 || !hasReason(run, "broker-a-s did not start") || !hasReason(run, "start broker broker-a: open store") {
+	if len(run.Faults) != 1 || !hasReason(run, "broker-a-s did not start") || !hasReason(run, "set mappedFileSizeCommitLog") {
 		t.Errorf("faults %+v, verdict %+v", run.Faults, run.Verdict)
 	}
 }

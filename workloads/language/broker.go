@@ -59,12 +59,14 @@ func (d *decoder) readBrokerSettings(o *object) (settings map[string]string) {
 		case strings.ContainsAny(e.Value.Text, "\n\r\x00"):
 			d.Report(e.Value.At, path, i18n.Sprintf("the value of %s must be one line", quote(e.Key)), i18n.None)
 		case e.At.Set == 0 && !e.Value.Broken && !isTuning(e.Key, e.Value.Text):
+			problem := i18n.Sprintf("a workload cannot set %s to this value", quote(e.Key))
 			hint := i18n.Sprintf("a workload may only tune brokers; if you trust this setting, use `%s %s=…` or a profile",
 				option.Set, path)
 			if near := nearest(e.Key, wordSettings); near != "" && near != e.Key {
+				problem = i18n.Sprintf("a workload cannot set %s", quote(e.Key))
 				hint = i18n.Sprintf("did you mean `%s`?", near)
 			}
-			d.Report(e.At, path, i18n.Sprintf("a workload cannot set %s to this value", quote(e.Key)), hint)
+			d.Report(e.At, path, problem, hint)
 		default:
 			settings = withSetting(settings, e.Key, e.Value.Text)
 		}

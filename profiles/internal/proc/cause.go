@@ -39,8 +39,11 @@ func (l *Log) addCause(line string) {
 		isCause = isCause || known.line.MatchString(line)
 	}
 
-	if isCause && utf8.RuneCountInString(line) > maxCauseLength { // an XML parser lists every element that it expected
-		line = string([]rune(line)[:maxCauseLength]) + "…"
+	// An XML parser lists every element that it expected. The end of a line is kept too, because a chain of errors ends with
+	// its root cause.
+	if isCause && utf8.RuneCountInString(line) > maxCauseLength {
+		runes := []rune(line)
+		line = string(runes[:maxCauseLength/2]) + "…" + string(runes[len(runes)-maxCauseLength/2:])
 	}
 	if isCause && !slices.Contains(l.causes, line) {
 		l.causes = append(l.causes[:min(len(l.causes), maxCauses-1)], line)

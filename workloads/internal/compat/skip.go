@@ -77,6 +77,12 @@ func skipUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile) (warnings 
 	}
 
 	for _, f := range planned {
+		// A role may be missing from a cluster, but a name that no node has is an error in the workload.
+		namesNode := !f.ByRole() && !faults.SelectsAll(f.Target)
+		if namesNode && p.Unsupported(string(f.Action)).IsZero() {
+			continue
+		}
+
 		if err := p.CheckFault(*f); err != nil && !slices.Contains(plan.LeftOut, f.String()) {
 			plan.RemoveFault(f)
 			warnings = append(warnings, i18n.Coded("skip.fault", "a fault was left out: %v", err))

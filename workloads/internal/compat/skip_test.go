@@ -80,3 +80,12 @@ func TestSkipUnsupportedKeepsTheLastFault(t *testing.T) {
 		t.Errorf("the run would have the faults %v", plan.Faults())
 	}
 }
+
+func TestSkipUnsupportedRefusesUnknownNode(t *testing.T) {
+	t.Parallel()
+
+	_, said, err := checkBuiltIn(t, "chaos", "go-single", "wire", "phases.crashes.sequence.1.fault.kill=brokr-a")
+	if err == nil || !strings.Contains(err.Error(), "did you mean broker-a?") {
+		t.Errorf("error %v, and said:\n%s", err, said)
+	}
+}

@@ -195,6 +195,11 @@ func CheckMessageSize(plan *workloads.Plan, node i18n.Message, limit string) err
 	return checkMessageSize(plan, node, limit, adviseOverride)
 }
 
+// CheckSizeAfterRestart is CheckMessageSize for the limit that a rolling restart sets.
+func CheckSizeAfterRestart(plan *workloads.Plan, limit string) error {
+	return checkMessageSize(plan, i18n.Plain("rollingRestart"), limit, adviseOperator)
+}
+
 func checkMessageSize(plan *workloads.Plan, node i18n.Message, limit string, advise sizeAdvice) error {
 	maxBytes, err := strconv.Atoi(limit)
 	hasLimit := err == nil

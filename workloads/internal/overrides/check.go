@@ -59,11 +59,22 @@ func (l *Loader) Check(ctx context.Context, plan *workloads.Plan) (warnings []i1
 		return warnings, i18n.Errorf("the settings of the Java nodes cannot be checked: %w", err)
 	}
 
+	if err := checkSizeAfterRestarts(plan); err != nil {
+		return nil, err
+	}
 	if !p.TakesRocketMQSettings() || p.File != "" { // such targets report their limit once they run
 		return warnings, nil
 	}
 	limit := cmp.Or(l.brokers.With(plan)["maxMessageSize"], strconv.Itoa(workloads.DefaultMaxMessageSize))
 	return warnings, inforce.CheckMessageSize(plan, i18n.Sprintf("the brokers"), limit)
+}
+
+// checkSizeAfterRestarts returns a usage error if a rolling restart makes maxMessageSize too small for the load, which goes on.
+func checkSizeAfterRestarts(plan *workloads.Plan) (err error) {
+	for _, restart := range plan.RollingRestarts() {
+		err = cmp.Or(err, inforce.CheckSizeAfterRestart(plan, restart.Broker["maxMessageSize"]))
+	}
+	return err
 }
 
 // checkDeployments checks the settings with which the nodes start, and those that they have after each rolling restart.
@@ -82,7 +93,9 @@ func checkDeployments(ctx context.Context, plan *workloads.Plan, p *profiles.Pro
 		ofRestart := profiles.Overrides{Source: i18n.Plain("rollingRestart"), Values: d.Broker}
 		changed := opt
 		changed.Overrides = append(slices.Clone(opt.Overrides), ofRestart)
-		err = cmp.Or(d.Profile.CheckSettings(ctx, changed), err)
+		if problem := d.Profile.CheckSettings(ctx, changed); problem != nil {
+			err = i18n.Errorf("after a rolling restart: %w", problem)
+		}
 	}
 	return err
 }
