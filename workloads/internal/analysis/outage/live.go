@@ -15,7 +15,8 @@ type Announcer struct{ known []announcement }
 type announcement struct {
 	clients  string
 	extent   period
-	millis   int64 // the length that was announced with the end
+	listedAt time.Duration // when Update last got the outage
+	millis   int64         // the length that was announced with the end
 	hasEnded bool
 }
 
@@ -39,6 +40,7 @@ func (a *Announcer) Update(outages []results.Outage, now time.Duration) (events 
 
 		known := &a.known[i]
 		known.extent = known.extent.join(extent)
+		known.listedAt = now
 		switch {
 		case o.Open && known.hasEnded:
 			known.hasEnded = false
@@ -50,7 +52,8 @@ func (a *Announcer) Update(outages []results.Outage, now time.Duration) (events 
 		}
 	}
 
-	// A span leaves Finder.Recent at the second settling after its end.
-	a.known = slices.DeleteFunc(a.known, func(known announcement) bool { return known.extent.to < now-4*reorderWindow })
+	// An outage may stay in Finder.Recent long after its end, because its span goes on while the plan keeps a group away. If it
+	// were forgotten before it leaves, each call would announce it again.
+	a.known = slices.DeleteFunc(a.known, func(known announcement) bool { return known.listedAt < now-4*reorderWindow })
 	return events
 }

@@ -306,3 +306,19 @@ func TestFaultHasOnlyItsOwnGap(t *testing.T) {
 		t.Errorf("the gaps are %q, want %q", got, want)
 	}
 }
+
+func TestEndIsAnnouncedOnce(t *testing.T) {
+	t.Parallel()
+
+	recent := []results.Outage{{Clients: results.Consumers, AtMillis: 1000, Millis: 2000}}
+
+	var announcer Announcer
+	var events []results.LiveEvent
+	for now := 4 * sec; now < 10*reorderWindow; now += sec {
+		events = append(events, announcer.Update(recent, now)...)
+	}
+
+	if len(events) != 1 {
+		t.Errorf("%d events, want 1", len(events))
+	}
+}
