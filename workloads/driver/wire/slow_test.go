@@ -4,6 +4,7 @@ package wire
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 
 	"rmqbench/internal/eventually"
@@ -16,7 +17,17 @@ import (
 // nothing is committed over it meanwhile.
 func TestSendBackFails(t *testing.T) {
 	t.Parallel()
+	testSendBack(t, sendBackTries, func(r *remoting.Request) { r.Error(protocol.RespSystemError, "no") })
+}
 
+// The broker may have stored the retry, so the request is not repeated.
+func TestSendBackTimesOut(t *testing.T) {
+	t.Parallel()
+	testSendBack(t, 1, func(*remoting.Request) {})
+}
+
+func testSendBack(t *testing.T, wantRequests int64, respond func(*remoting.Request)) {
+	var requests atomic.Int64
 	f := newFakeCluster(t)
 	s := &transcript{}
 	f.addTopic("orders", 1)
@@ -24,7 +35,8 @@ func TestSendBackFails(t *testing.T) {
 
 	f.override(func(r *remoting.Request) bool {
 		if r.Code == protocol.CodeConsumerSendMsgBack {
-			r.Error(protocol.RespSystemError, "no")
+			requests.Add(1)
+			respond(r)
 			return true
 		}
 		return false
@@ -49,4 +61,7 @@ func TestSendBackFails(t *testing.T) {
 	}
 
 	eventually.True(t, "all committed", func() bool { return f.offset("cg", "orders", 0) == 3 })
+	if got := requests.Load(); got != wantRequests {
+		t.Errorf("%d requests, want %d", got, wantRequests)
+	}
 }

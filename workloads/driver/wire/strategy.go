@@ -2,10 +2,12 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/drivers/rocketmq"
 )
@@ -218,7 +220,10 @@ func (p *puller) sendBack(m *protocol.Message) bool {
 			return true
 		}
 		p.consumer.reportError(driver.OpSendBack, err)
-		if !p.sleep(sendBackPause) {
+
+		// The broker may yet carry out a request that has timed out. A second one would then store a second retry, for which
+		// the ledger would blame the broker. A retry in place shows the ledger why there are two.
+		if errors.Is(err, remoting.ErrTimeout) || !p.sleep(sendBackPause) {
 			break
 		}
 	}
