@@ -492,9 +492,11 @@ func TestGroupRecoversWithItsLastReplica(t *testing.T) {
 	o.awaitFlushMark(o.peers[0])
 	o.crash(1, 0)
 
-	o.restart(1)
-	if p := o.restart(0); !p.b.identity.Unverified() {
-		t.Fatal("a member is electable, although one replica has not reported its log")
+	// An election between the two crashes may have removed either replica from the SyncStateSet. That one need not wait.
+	for _, p := range []*connectedBroker{o.restart(1), o.restart(0)} {
+		if o.isMember(p) && !p.b.identity.Unverified() {
+			t.Fatal("a member is electable, although one replica has not reported its log")
+		}
 	}
 
 	o.restart(2)
