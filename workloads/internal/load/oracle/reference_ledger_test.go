@@ -49,6 +49,7 @@ func (r *reference) checkLedger() {
 		r.checkRepeats(g, where(own, func(d receipt) bool { return d.message != nil && !r.isFirst(d) }))
 		r.checkReplays(g, c)
 		g.equalIfChecked("overRetried", g.values["overRetried"] != nil, 0) // the model keeps to maxReconsume
+		g.equal("lostAsPermitted", 0) // the model reports no settings, so none permits a loss
 		r.checkHandlers(g, c)
 		r.checkKeyOrder(g, c, where(own, r.isFirst))
 		r.checkFetchOrder(g, c, where(own, func(d receipt) bool { return d.attempt == 0 }))
