@@ -10,8 +10,9 @@ import (
 	"rmqbench/internal/option"
 )
 
-// An error quotes as the cause at most maxCauses lines, of maxCauseLength characters.
-const maxCauses, maxCauseLength = 3, 300
+// An error quotes as the cause at most maxCauses lines, of maxCauseLength characters. That leaves room for two long paths
+// before the root cause and its remedy.
+const maxCauses, maxCauseLength = 3, 1000
 
 // failure matches a line with which a JVM, RocketMQ, refbroker, Go's runtime or RabbitMQ reports an error.
 var failure = regexp.MustCompile(`\w(Exception|Error)\b|\bERROR\b|^(Error|Caused by|refbroker|panic|fatal error):|` +
@@ -39,11 +40,8 @@ func (l *Log) addCause(line string) {
 		isCause = isCause || known.line.MatchString(line)
 	}
 
-	// An XML parser lists every element that it expected. The end of a line is kept too, because a chain of errors ends with
-	// its root cause.
-	if isCause && utf8.RuneCountInString(line) > maxCauseLength {
-		runes := []rune(line)
-		line = string(runes[:maxCauseLength/2]) + "…" + string(runes[len(runes)-maxCauseLength/2:])
+	if isCause && utf8.RuneCountInString(line) > maxCauseLength { // an XML parser lists every element that it expected
+		line = string([]rune(line)[:maxCauseLength]) + "…"
 	}
 	if isCause && !slices.Contains(l.causes, line) {
 		l.causes = append(l.causes[:min(len(l.causes), maxCauses-1)], line)
